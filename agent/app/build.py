@@ -147,7 +147,7 @@ async def build_agent(
     copies = build_copies(runtime, store, registry, peers, heads, files, copy_tracking)
     boot = build_boot(runtime, store, registry, peers, heads, copies, boot_disk)
     images = build_images(runtime, store, registry, peers, heads, files, copies)
-    maintenance = build_maintenance(runtime, store, registry, heads.lock, files.service, images.schemas)
+    maintenance = build_maintenance(runtime, store, registry, heads.lock, files, images.schemas)
     cluster = build_cluster(
         runtime, database, registry, certificate, heads, maintenance.backups, maintenance.state_disk,
         copies.surveyor.sole_files,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence
 from functools import cache, partial
@@ -66,7 +67,10 @@ def with_old_names(
 async def filter_referenced(request: RequestContext, references: References) -> Result:
     """List which of the given files are referenced. Deprecated: use GET with `filename`."""
     body = await request.body_as(FilenamesRequest)
-    return Result(sorted(await references.filter_referenced(body.filenames)))
+    if not body.filenames:
+        return Result([])
+    search = await references.search(body.filenames)
+    return Result(sorted(await asyncio.to_thread(search.filter_referenced, body.filenames)))
 
 
 def _with_pages_of_names(route: Route) -> Route:

@@ -14,7 +14,7 @@ from agent.database.metrics import database_metrics
 from agent.database.record_transfer import RecordTransfer
 from agent.database.routes import routes
 from agent.feature import Feature, Periodic, Runtime
-from agent.files.unused.file_service import FileService
+from agent.files.build import Files
 from agent.files.unused.leftovers import LeftoverCleaner
 from agent.peers.head_record import HEADS
 from agent.peers.head_registry import HeadRegistry
@@ -44,7 +44,7 @@ def build_maintenance(
     store: SqliteStore | EtcdStore,
     registry: HeadRegistry,
     lock: MaintenanceLock,
-    files: FileService,
+    files: Files,
     object_schemas: Mapping[Kind, RecordSchema],
 ) -> DatabaseMaintenance:
     """`object_schemas` are those of images, boot configurations and repositories."""
@@ -52,9 +52,9 @@ def build_maintenance(
     state_disk = StateDirectory(runtime.disks, state)
     schemas = {Kind.HEAD: HEADS, **object_schemas}
     backups = BackupManager(runtime.disks, store, state / "backups", live, clock, registry.load)
-    cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
+    cleaner = DatabaseCleaner(store, LeftoverCleaner(files.service, files.references), backups, lock, live, clock)
     transfer = RecordTransfer(
-        store, schemas, backups, registry.self_uid, clock, files.missing, lambda: live.config.boot_url
+        store, schemas, backups, registry.self_uid, clock, files.service.missing, lambda: live.config.boot_url
     )
 
     periodic = [Periodic("backups", BACKUP_INTERVAL, backups.create_daily, delay=FIRST_BACKUP_DELAY)]

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 import structlog
 from msgspec.structs import replace
@@ -24,7 +25,7 @@ from agent.database.clean_plan import (
 )
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedAction
 from agent.files.file_log import FileEventCause, caused_by
-from agent.files.file_store import FileStoreCleaner, Leftover
+from agent.files.file_store import FileStoreCleaner, Leftover, LeftoverOutcomes
 from agent.files.objects.links import find_broken_links, to_finding
 from agent.files.references.texts.question import one_question
 from agent.records.backup_directory import select_surplus
@@ -47,9 +48,11 @@ class _CleanState:
 
     performed: list[CleanAction]
     skipped: list[SkippedAction]
-    leftovers: Mapping[tuple[str, str], Leftover]
-    """By kind and target."""
     backup: Backup | None = None
+
+    def skip(self, action: CleanAction, reason: str) -> None:
+        log.warning("Clean skipped an action", kind=action.kind, object=action.target, reason=reason)
+        self.skipped.append(SkippedAction(action.action, action.kind, action.target, reason))
 
 
 class DatabaseCleaner:
@@ -75,57 +78,6 @@ class DatabaseCleaner:
 
     async def plan(self) -> CleanPlan:
         """Return what a clean would do now. Raises Unavailable."""
-        return (await self._make_plan())[0]
-
-    async def clean(self, expected: str | None = None) -> CleanResult:
-        """Perform the plan. With `expected`, only if that is still the plan's digest.
-
-        Raises Conflict (`busy`, or `plan-changed` with the new plan in `data`), and Unavailable without a quorum; then
-        nothing has changed. After other errors, such as `no-backup` or `lock-lost`, `data` has the actions that were
-        performed, and another clean does the rest.
-        """
-        async with self._backups.exclusive(_WORK), self._maintenance_lock.hold(_WORK, frees_space=True) as lock:
-            plan, leftovers = await self._make_plan()
-            if expected is not None and expected != plan.plan:
-                reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
-                raise Conflict(reason, code="plan-changed", data=plan)
-            state = _CleanState([], [], leftovers)
-            try:
-                with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
-                    await self._perform_all(plan.actions, state, lock)
-            except (Conflict, Unavailable) as err:
-                raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
-            finally:
-                self.progress = None
-                if plan.actions:
-                    log.info("Database cleaned", performed=len(state.performed), skipped=len(state.skipped))
-            return _clean_result(plan, state)
-
-    async def _perform_all(self, actions: Sequence[CleanAction], state: _CleanState, lock: RenewableLock) -> None:
-        """Perform the actions in their order. Raises Conflict or Unavailable if the lock is lost.
-
-        After failed maintenance of the database, no other maintenance starts: a member may still be busy.
-        """
-        maintenance_failed = False
-        for number, action in enumerate(actions):
-            if action.kind not in FILE_KINDS and state.backup is None and changes_database(actions):
-                self.progress = Progress(number, len(actions), "write a backup")
-                planned = {each.target for each in actions if each.kind == CleanKind.BACKUP}
-                state.backup = await self._backups.write(keep=False, removable=planned)
-            self.progress = Progress(number, len(actions), f"{action.action} {action.target}")
-            await lock.renew()
-            try:
-                if maintenance_failed and action.kind == CleanKind.ENGINE:
-                    raise Conflict("was not started, because the maintenance before it failed")
-                freed = await self._perform(action, state, lock)
-            except AgentError as err:
-                maintenance_failed = maintenance_failed or action.kind == CleanKind.ENGINE
-                log.warning("Clean skipped an action", kind=action.kind, object=action.target, reason=err.reason)
-                state.skipped.append(SkippedAction(action.action, action.kind, action.target, err.reason))
-            else:
-                state.performed.append(replace(action, bytes=freed))
-
-    async def _make_plan(self) -> tuple[CleanPlan, dict[tuple[str, str], Leftover]]:
         leftovers, findings = await self._inspect_files()
         tokens, verdicts = await self._store.list_records(Kind.TOKEN), await self._store.list_records(Kind.VERDICT)
         state = PlanInput(
@@ -143,8 +95,79 @@ class DatabaseCleaner:
         actions = plan_actions(state)
         freed = sum(action.bytes or 0 for action in actions)
         totals = {"actions": len(actions), "bytes": freed, "findings": len(findings)}
-        plan = CleanPlan(digest(actions), actions, findings[:MAX_FINDINGS], totals)
-        return plan, {(leftover.kind, leftover.target): leftover for leftover in leftovers}
+        return CleanPlan(digest(actions), actions, findings[:MAX_FINDINGS], totals)
+
+    async def clean(self, expected: str | None = None) -> CleanResult:
+        """Perform the plan. With `expected`, only if that is still the plan's digest.
+
+        Raises Conflict (`busy`, or `plan-changed` with the new plan in `data`), and Unavailable without a quorum; then
+        nothing has changed. After other errors, such as `no-backup` or `lock-lost`, `data` has the actions that were
+        performed, and another clean does the rest.
+        """
+        async with self._backups.exclusive(_WORK), self._maintenance_lock.hold(_WORK, frees_space=True) as lock:
+            plan = await self.plan()
+            if expected is not None and expected != plan.plan:
+                reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
+                raise Conflict(reason, code="plan-changed", data=plan)
+            state = _CleanState([], [])
+            try:
+                with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
+                    await self._perform_all(plan.actions, state, lock)
+            except (Conflict, Unavailable) as err:
+                raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
+            finally:
+                self.progress = None
+                if plan.actions:
+                    log.info("Database cleaned", performed=len(state.performed), skipped=len(state.skipped))
+            return _clean_result(plan, state)
+
+    async def _perform_all(self, actions: Sequence[CleanAction], state: _CleanState, lock: RenewableLock) -> None:
+        """Perform the actions in their order. Raises Conflict or Unavailable if the lock is lost.
+
+        After failed maintenance of the database, no other maintenance starts: a member may still be busy.
+        """
+        files = [action for action in actions if action.kind in FILE_KINDS]
+        for kind, group in groupby(files, key=lambda action: action.kind):
+            self.progress = Progress(len(state.performed) + len(state.skipped), len(actions), "remove files")
+            await self._remove_files(kind, list(group), state, lock)
+        others = [action for action in actions if action.kind not in FILE_KINDS]
+        maintenance_failed = False
+        for number, action in enumerate(others, start=len(files)):
+            if state.backup is None and changes_database(others):
+                self.progress = Progress(number, len(actions), "write a backup")
+                planned = {each.target for each in actions if each.kind == CleanKind.BACKUP}
+                state.backup = await self._backups.write(keep=False, removable=planned)
+            self.progress = Progress(number, len(actions), f"{action.action} {action.target}")
+            await lock.renew()
+            try:
+                if maintenance_failed and action.kind == CleanKind.ENGINE:
+                    raise Conflict("was not started, because the maintenance before it failed")
+                freed = await self._perform(action, state, lock)
+            except AgentError as err:
+                maintenance_failed = maintenance_failed or action.kind == CleanKind.ENGINE
+                state.skip(action, err.reason)
+            else:
+                state.performed.append(replace(action, bytes=freed))
+
+    async def _remove_files(
+        self, kind: str, actions: Sequence[CleanAction], state: _CleanState, lock: RenewableLock
+    ) -> None:
+        """Remove all leftovers of one kind together, because each check of the references searches the whole store."""
+        await lock.renew()
+        targets = {action.target for action in actions}
+        outcomes: LeftoverOutcomes = {}
+        try:
+            await self._file_cleaner.remove_leftovers(kind, targets, outcomes, lock)
+        except AgentError as err:
+            await lock.renew()  # A lost lock ends the clean. Any other error only skips these files.
+            outcomes |= dict.fromkeys(targets - outcomes.keys(), err.reason)
+        finally:
+            for action in actions:
+                outcome = outcomes.get(action.target)
+                if isinstance(outcome, int):
+                    state.performed.append(replace(action, bytes=outcome))
+                elif outcome is not None:
+                    state.skip(action, str(outcome))
 
     async def _select_to_free_space(self) -> list[Backup]:
         try:
@@ -171,10 +194,8 @@ class DatabaseCleaner:
                 return None
             case CleanKind.BACKUP:
                 return await self._remove_backup(action, state.backup)
-            case CleanKind.ENGINE:
-                return await self._store.reclaim(action.action)
             case _:
-                return await self._file_cleaner.remove_leftover(state.leftovers[action.kind, action.target])
+                return await self._store.reclaim(action.action)
 
     async def _delete_record(self, kind: Kind, uid: str, lock: RenewableLock) -> None:
         record = await self._store.get(kind, uid)

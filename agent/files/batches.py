@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
+from math import ceil
 from typing import TypeVar
 
 T = TypeVar("T")
 
 BATCH_SIZE = 1000
 """Files that the store's thread handles in one call. Other calls wait for the thread meanwhile."""
+MAX_ROUNDS = 4
+"""Rounds of one removal or deletion. Each searches the whole store, so with more the time would be quadratic."""
 
 
 def batches(items: Iterable[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
@@ -17,3 +20,8 @@ def batches(items: Iterable[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
     rest = iter(items)
     while batch := list(islice(rest, size)):
         yield batch
+
+
+def split_into_rounds(items: Collection[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
+    """Split items into lists that share a check of the references. They exceed `size` rather than MAX_ROUNDS."""
+    return batches(items, max(size, ceil(len(items) / MAX_ROUNDS)))

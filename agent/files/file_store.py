@@ -14,6 +14,7 @@ from agent.base.errors import Unavailable
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.objects.links import StoredObject
 from agent.files.wire import KeptFile
+from agent.records.maintenance_lock import RenewableLock
 from agent.records.record import RecordFinding
 
 REFERENCES_UNKNOWN = "references-unknown"
@@ -195,6 +196,10 @@ class Leftover:
     bytes: int
 
 
+LeftoverOutcomes = dict[str, int | Text]
+"""By the target of a leftover: its bytes if it was removed, or else the reason."""
+
+
 class FileStoreCleaner(Protocol):
     """The file store's part of a database clean. Every method raises Unavailable if the store cannot be used."""
 
@@ -202,10 +207,12 @@ class FileStoreCleaner(Protocol):
         """List unfinished uploads (`*.part`) that are unused, and expired trash."""
         ...
 
-    async def remove_leftover(self, leftover: Leftover) -> int:
-        """Check a leftover again and remove it. Returns its bytes.
+    async def remove_leftovers(
+        self, kind: str, targets: Set[str], outcomes: LeftoverOutcomes, lock: RenewableLock
+    ) -> None:
+        """Check leftovers of one kind again, remove them, and add each to `outcomes`.
 
-        Raises Conflict if it is needed again, and NotFound if it does not exist.
+        Also raises the errors of the lock. After an error, those that `outcomes` lacks were not reached.
         """
         ...
 

@@ -30,7 +30,7 @@ async def test_nothing_is_removed_while_another_head_has_the_lock(
     assert (refused.value.code, store.trashed) == ("busy", {})
 
 
-@pytest.mark.parametrize("renewals", [0, 1], ids=["before the move", "during the move"])
+@pytest.mark.parametrize("renewals", [0, 1, 2], ids=["before the check", "before the move", "during the move"])
 async def test_a_removal_that_loses_the_lock_leaves_the_files(
     setup: FilesSetup, store: MemoryFiles, records: InterleavedStore, renewals: int
 ) -> None:

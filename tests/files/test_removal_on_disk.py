@@ -108,7 +108,8 @@ async def test_a_link_in_its_place_does_not_release_a_referenced_file(file: Path
 
 async def test_an_upload_that_is_a_link_now_is_not_examined(tmp_path: Path, files: LocalFileStore) -> None:
     (tmp_path / "a.part").symlink_to("nowhere")
-    search = await FilesSetup(files).service.finder.examine("a.part")
+    setup = FilesSetup(files)
+    search = await setup.service.finder.examine(["a.part"], await setup.all_references.search())
     assert (search.unused, search.kept) == ([], [])
 
 

@@ -49,6 +49,16 @@ class ReferenceSearch:
         """Return the files to which a root leads."""
         return set(filter(self.is_referenced, filenames))
 
+    def explain_needed(self, filenames: Iterable[str]) -> dict[str, Text]:
+        """Return the files to which a root leads, or led a short time ago, each with the reason."""
+        reasons: dict[str, Text] = {}
+        for filename in filenames:
+            if self.is_referenced(filename):
+                reasons[filename] = "an object refers to it"
+            elif reason := self.explain_released(filename):
+                reasons[filename] = reason
+        return reasons
+
     def find_guesses(self, filenames: Iterable[str]) -> dict[str, Mark]:
         """Return those files of the store that only guesses keep, each with the last of these."""
         marks = ((name, self.graph.marks.find(name)) for name in filenames)

@@ -128,24 +128,6 @@ class References:
             return await self._builder.walk_booted(objects, links, self.list_hosts()), objects
         raise Unavailable("the boot configurations lead to too many texts", code=REFERENCES_UNKNOWN)
 
-    async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
-        """Return the files to which a root leads now. The result does not depend on a clock."""
-        if not filenames:
-            return set()
-        search = await self.search(filenames)
-        return await asyncio.to_thread(search.filter_referenced, filenames)
-
-    async def explain_needed(self, filenames: Collection[str]) -> dict[str, Text]:
-        """Return the files to which a root leads now, or led a short time ago, each with the reason."""
-        if not filenames:
-            return {}
-        search = await self.search(filenames)
-
-        def explain(filename: str) -> Text | None:
-            return "an object refers to it" if search.is_referenced(filename) else search.explain_released(filename)
-
-        return await asyncio.to_thread(lambda: {name: reason for name in filenames if (reason := explain(name))})
-
     async def note_removal(self, filenames: Collection[str], overruled: Set[str]) -> None:
         """Call this before files move to the trash. No guess will bring back those that are `overruled`."""
         async with self._lock:

@@ -18,7 +18,7 @@ from agent.base.errors import Conflict, Unavailable
 from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
-from agent.files.batches import BATCH_SIZE, batches
+from agent.files.batches import BATCH_SIZE, batches, split_into_rounds
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
@@ -42,7 +42,7 @@ SCAN_INTERVAL = 600.0
 MAX_RETRY_DELAY = 60.0
 """Seconds between two attempts while the store or the platform fails."""
 FILES_PER_CHECK = 10 * BATCH_SIZE
-"""Files that are removed between two checks of the references. A check reads all objects."""
+"""Files that are removed between two checks of the references, or more in a large removal."""
 
 _REFERENCED = "an object refers to it now"
 _NOT_RECHECKED = "was put back: the references could not be checked again"
@@ -158,33 +158,26 @@ class FileService:
             self._is_removing = False
             self._removal_progress = None
 
-    async def remove_checked(
-        self, files: Sequence[UnusedFile], removal: RemovalResult, lock: RenewableLock | None = None
-    ) -> None:
+    async def remove_checked(self, files: Sequence[UnusedFile], removal: RemovalResult, lock: RenewableLock) -> None:
         """Move files to the trash, and add each to the removed or the kept files of `removal`.
 
         An object can begin to refer to a file at any moment. If it does so before the move, the file stays. If it does
         so before the second check, the file goes back to its place. If the second check fails, all files go back.
         """
-
-        async def find_referenced(files: Sequence[UnusedFile]) -> set[str]:
-            if lock is not None:
-                await lock.renew()  # The database then answers with a state that is at least as new.
-            return set(await self._references.explain_needed([file.stat.filename for file in files]))
-
-        referenced = await find_referenced(files)
+        referenced = await self._search_needed(files, lock)
         removal.kept += [KeptFile(escape_non_utf8(filename), _REFERENCED) for filename in sorted(referenced)]
         moved: list[UnusedFile] = []
         restored, reason = set[str](), _REFERENCED
         try:
             for batch in batches(file for file in files if file.stat.filename not in referenced):
+                await lock.renew()  # The search, or the moves so far, may have outlasted the lock.
                 results = await self._store.move_to_trash([file.stat for file in batch])
                 for file, problem in zip(batch, results, strict=True):
                     if problem is None:
                         moved.append(file)
                     else:
                         removal.kept.append(KeptFile.of(file.stored_file.filename, problem.text))
-            referenced = await find_referenced(moved)
+            referenced = await self._search_needed(moved, lock)
             restored = await self.trash.restore_referenced(referenced, [file.stat for file in moved])
         except Exception:  # Also after a bug, no file may stay in the trash unchecked.
             reason = _NOT_RECHECKED
@@ -210,7 +203,10 @@ class FileService:
 
     def on_change(self, kinds: frozenset[Kind]) -> None:
         """Wake the trash loop when objects change. An object may refer to a file in the trash now."""
-        if self.trash.content.files and not kinds.isdisjoint(OBJECT_KINDS):
+        if kinds.isdisjoint(OBJECT_KINDS):
+            return
+        self.trash.note_object_change()
+        if self.trash.content.files:
             self._trash_wakeup.set()
 
     def scan_if_outdated(self, *, is_failing: bool) -> None:
@@ -289,14 +285,23 @@ class FileService:
             kept.append(KeptFile.of(name, reason))
         return replace(search, unused=unused, kept=kept, guessed=GuessedFiles())
 
+    async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:
+        """Search the whole store again. Returns the names of those files that are needed now."""
+        await lock.renew()  # The database then answers with a state that is at least as new.
+        if not files:
+            return set()
+        filenames = [file.stat.filename for file in files]
+        search = await self._references.search(filenames)
+        return set(await asyncio.to_thread(search.explain_needed, filenames))
+
     async def _remove(self, search: SearchResult, lock: RenewableLock) -> RemovalResult:
         removal = RemovalResult(search)
         guessed = await asyncio.to_thread(search.references.find_guesses, (one.stat.filename for one in search.unused))
         filenames = {file.stored_file.filename for file in search.unused}
         await self._references.note_removal(filenames, set(map(escape_non_utf8, guessed)))
         try:
-            for number, files in enumerate(batches(search.unused, FILES_PER_CHECK)):
-                done = number * FILES_PER_CHECK
+            for files in split_into_rounds(search.unused, FILES_PER_CHECK):
+                done = len(removal.removed) + len(removal.kept)
                 self._removal_progress = Progress(done, len(search.unused), "move files to the trash")
                 with caused_by(FileEventCause.REMOVAL):
                     await self.remove_checked(files, removal, lock)

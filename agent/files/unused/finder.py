@@ -162,10 +162,10 @@ class UnusedFileFinder:
             log.debug("File store scanned", unused=len(result.unused), scanned=result.scanned, took=result.duration)
             return result
 
-    async def examine(self, filename: str) -> SearchResult:
-        """Apply all rules but the first to one file. Raises Unavailable."""
-        result = SearchResult(await self._references.search())
-        await self.classify([filename], result)
+    async def examine(self, filenames: Sequence[str], search: ReferenceSearch) -> SearchResult:
+        """Apply all rules but the first to some files. Raises Unavailable."""
+        result = SearchResult(search)
+        await self.classify(filenames, result)
         return result
 
     async def _search(self, *, ask: bool) -> SearchResult:

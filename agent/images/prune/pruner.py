@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from math import ceil
 
 import structlog
 from msgspec.structs import asdict, replace
@@ -17,7 +16,7 @@ from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
 from agent.copies.holders.surveyor import HolderSurveyor
-from agent.files.batches import batches
+from agent.files.batches import split_into_rounds
 from agent.files.file_log import FileEventCause
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.search import ReferenceSearch
@@ -44,8 +43,6 @@ log = structlog.get_logger()
 _PARTLY_PRUNED = "partly-pruned"
 _IMAGES_PER_CHECK = 50
 """Images that are deleted between two checks. A check reads all objects, also those of the platform."""
-_MAX_BATCHES = 4
-"""In a large prune the batches grow instead. Otherwise its time would grow with the square of the images."""
 
 
 class Pruner:
@@ -118,7 +115,9 @@ class Pruner:
 
     async def list_needed(self) -> dict[str, str]:
         """Return why objects need images, also through the text files in this head's store, by uid."""
-        return await self._explain_needs(await self._store.list_records(Kind.IMAGE))
+        records = await self._store.list_records(Kind.IMAGE)
+        search = await self._references.search(_list_contents(records))
+        return await asyncio.to_thread(_need_reasons, records, search)
 
     async def _prune(
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
@@ -165,9 +164,8 @@ class Pruner:
         saved = [await self._note_parent(record) for record in records]
         prune = await self._disks.state.attempt("save the records for an undo", partial(self._pruned.add, saved))
         deleted: list[Record] = []
-        batch_size = max(_IMAGES_PER_CHECK, ceil(len(records) / _MAX_BATCHES))
         try:
-            for batch in batches(records, batch_size):
+            for batch in split_into_rounds(records, _IMAGES_PER_CHECK):
                 reasons |= await self._delete_batch(batch, deleted, lock)
         except AgentError as err:
             if not deleted and err.code != _PARTLY_PRUNED:
@@ -204,7 +202,7 @@ class Pruner:
 
         An object can begin to use an image at any moment. If it does so before the second check, the image comes back.
         """
-        reasons = await self._find_needed(records, lock)
+        reasons = await self._recheck(records, lock)
         for number, record in enumerate(records, start=1):
             if number % _IMAGES_PER_CHECK == 0:
                 await lock.renew()
@@ -219,21 +217,17 @@ class Pruner:
             except AgentError as err:  # The deletion may have been made all the same.
                 raise type(err)(err.message, code=_PARTLY_PRUNED) from err
         gone = [record for record in records if record.uid not in reasons]
-        needed = await self._find_needed(gone, lock)
+        needed = await self._recheck(gone, lock)
         for record in gone:
             if record.uid in needed and await self._put_back(record):
                 deleted.remove(record)
                 reasons[record.uid] = needed[record.uid]
         return reasons
 
-    async def _find_needed(self, records: Sequence[Record], lock: RenewableLock) -> dict[str, str]:
-        """Return why objects need some of these images now, by uid. The images need not exist."""
+    async def _recheck(self, records: Sequence[Record], lock: RenewableLock) -> dict[str, str]:
+        """Search the store. Returns why objects need some of these images now, by uid. The images need not exist."""
         await lock.renew()  # The database then answers with a state that is at least as new.
-        return await self._explain_needs(records)
-
-    async def _explain_needs(self, records: Sequence[Record]) -> dict[str, str]:
-        filenames = [filename for record in records for filename in content_of(record)]
-        search = await self._references.search(filenames)
+        search = await self._references.search(_list_contents(records))
         return await asyncio.to_thread(_need_reasons, records, search)
 
     async def _is_name_taken(self, record: Record) -> bool:
@@ -274,6 +268,10 @@ class Pruner:
                 raise
             return False
         return True
+
+
+def _list_contents(images: Sequence[Record]) -> list[str]:
+    return [filename for image in images for filename in content_of(image)]
 
 
 def _list_kept(images: Sequence[ImageUsage], reasons: Mapping[str, str]) -> list[KeptImage]:

@@ -117,7 +117,7 @@ class FilesSetup:
             self._is_synchronized,
             no_spares,
         )
-        self.leftovers = LeftoverCleaner(self.service)
+        self.leftovers = LeftoverCleaner(self.service, self.all_references)
 
     async def _is_synchronized(self) -> bool:
         return self.synchronized

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from pathlib import Path
 
-from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.files.file_store import Leftover
+from agent.base.errors import Unavailable
+from agent.files.file_store import Leftover, LeftoverOutcomes
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import StoredObject
 from agent.records.record import RecordFinding
@@ -26,14 +26,16 @@ class MemoryFileCleaner:
         self._available()
         return [self.left[key] for key in sorted(self.left)]
 
-    async def remove_leftover(self, leftover: Leftover) -> int:
-        """Remove a leftover."""
+    async def remove_leftovers(self, kind: str, targets: Set[str], outcomes: LeftoverOutcomes, lock: object) -> None:
+        """Remove leftovers."""
         self._available()
-        if leftover.target in self.in_use:
-            raise Conflict("is in use again")
-        if self.left.pop((leftover.kind, leftover.target), None) is None:
-            raise NotFound("is not there any more")
-        return leftover.bytes
+        for target in targets:
+            if target in self.in_use:
+                outcomes[target] = "is in use again"
+            elif leftover := self.left.pop((kind, target), None):
+                outcomes[target] = leftover.bytes
+            else:
+                outcomes[target] = "is not there any more"
 
     async def check_files(self, objects: Sequence[StoredObject]) -> list[RecordFinding]:
         """Report the fields whose files are not in `files`."""

@@ -60,6 +60,7 @@ class MemoryFiles:
     stuck: dict[str, str] = field(default_factory=dict)
     """Filenames that cannot be moved, and why."""
     prepared: int = 0
+    scans: int = 0
 
     def __post_init__(self) -> None:
         self._inodes = count(1)
@@ -106,6 +107,7 @@ class MemoryFiles:
     async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
         """Return the files that are not in `names`."""
         self._available()
+        self.scans += 1
         await asyncio.sleep(0)
         unreferenced = []
         for filename in filter(_is_scanned, self.files):
