@@ -10,7 +10,7 @@ from typing import Any
 from agent.base.advice import Message, ctl
 from agent.base.argparse_internals import Subparsers, list_actions
 from agent.base.options import Switch
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.agent_client import DEFAULT_TIMEOUT, AgentEndpoint, request
 from agent.ctl.display.output import confirm, eprint_result
 from agent.ctl.images.boot_sets import add_sets, describe_behind, format_heads
 from agent.ctl.images.file_sizes import FileSizes
@@ -38,6 +38,9 @@ FILE_HELP = "a file of the store is registered, any other is uploaded"
 
 _ALWAYS_SET = ("name", "boot_style", "frozen", "disable", "check", "rhel_entitlement")
 """The fields that --unset does not take."""
+
+_FORCED_USAGE_TIMEOUT = 5.0
+"""Seconds that `rm --force` waits for a search of the store, which can take minutes and only adds warnings."""
 
 
 def add_commands(
@@ -186,7 +189,7 @@ def _files_of(kind: ObjectKind, fields: Fields) -> list[Fields]:
 
 def _check_not_booted(arguments: Namespace, stored: ReceivedObject) -> list[str]:
     """Return the boot configurations that boot the object. Without --force, raises CliError if there are some."""
-    names = [] if stored.kind is BOOTCONFIG else _booted_by(arguments.agent, stored)
+    names = [] if stored.kind is BOOTCONFIG else _booted_by(arguments.agent, stored, force=arguments.force)
     if names and not arguments.force:
         users = f"configuration {names[0]} boots" if len(names) == 1 else f"configurations {', '.join(names)} boot"
         reason = f"cannot remove {stored.label}: boot {users} it. To remove it anyway, add --force"
@@ -194,15 +197,16 @@ def _check_not_booted(arguments: Namespace, stored: ReceivedObject) -> list[str]
     return names
 
 
-def _booted_by(agent: AgentEndpoint, stored: ReceivedObject) -> list[str]:
+def _booted_by(agent: AgentEndpoint, stored: ReceivedObject, *, force: bool = False) -> list[str]:
     """Return the names of the boot configurations. For an image also the platform's, if the agent can ask it."""
+    timeout = _FORCED_USAGE_TIMEOUT if force else DEFAULT_TIMEOUT
     try:
         if stored.kind is IMAGE:
-            for image in request(agent, LIST_USAGE, doing="tell what boots it").data:
+            for image in request(agent, LIST_USAGE, doing="tell what boots it", timeout=timeout).data:
                 if (image.source, image.uid) == ("agent", stored.uid):
                     return sorted({one.name or one.uid for one in image.used_by if one.kind == "bootconfig"})
     except CliError as err:
-        if not err.lacks_route and err.http_status != 503:
+        if not force and not err.lacks_route and err.http_status != 503:
             raise
     targets = {(stored.kind.singular, key) for key in (stored.uid, stored.name)}
     bootconfigs = list_objects(agent, BOOTCONFIG)

@@ -146,7 +146,7 @@ class LocalFileStore:
         if not bases:
             return {}
         trash = await self.list_trash()
-        return await self._with_root(lambda store: find_overlays(store, bases, trash))
+        return await self._with_root(lambda store: find_overlays(store, bases, trash), self._scan_thread)
 
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
         """Return the status of the files that exist. A directory that the agent cannot enter has no files."""
