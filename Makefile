@@ -43,7 +43,7 @@ help:
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
 	@echo 'make lint          ruff, mypy, import-linter'
 	@echo 'make bench         benchmarks, against the last release (BENCH="ctl scan", AGAINST=COMMIT or none)'
-	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, PARSER_SECONDS=, HOURS=, SEED=)'
+	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, SITES=, PARSER_SECONDS=, HOURS=, SEED=)'
 	@echo 'make setup         install everything that these targets need'
 	@echo 'make install       install the files (DESTDIR=, prefix=/usr)'
 	@echo 'make deb           packages for Debian 12 and 13, in build/packages'
@@ -251,6 +251,9 @@ soak: setup
 	@$(python) -m tests.simulator --days $${DAYS:-1000} --loss $${LOSS:-0.1} $${HEADS:+--heads $$HEADS} $${SEED:+--seed $$SEED}
 	$(say) 'Copies of files'
 	@COPIES_HISTORIES=$${HISTORIES:-50} $(pytest) -s tests/copies/test_random_histories.py
+	$(say) 'The laws of the search for unused files'
+	@seed=$${SEED:-$$(date +%s)}; echo "SEED=$$seed"; \
+	    SITES=$${SITES:-500} $(pytest) --numprocesses $$(nproc) --hypothesis-seed=$$seed tests/files/laws
 	$(say) 'Parsers'
 	@PARSER_SECONDS=$${PARSER_SECONDS:-120} $(pytest) --numprocesses $$(nproc) -m parser
 	$(say) 'Live heads'

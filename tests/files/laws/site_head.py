@@ -1,0 +1,157 @@
+"""An agent that is given one site after the other, on a real directory and through its API."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import os
+from posixpath import dirname, relpath
+
+from agent.peers.event_loop import EventLoop
+from tests.files.laws.sites import CMDLINE, MIRROR, REPOSITORY, ROOT, STORE, Site
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.clock import StillClock
+from tests.support.machine.store_files import BINARY, put, put_system
+from tests.support.waiting import eventually
+
+_JUNK = "zz.qcow2"
+"""No word leads to it. So an agent that keeps everything fails."""
+_BULK = {MIRROR: f"{MIRROR}/Packages", ROOT: f"{ROOT}/usr/lib"}
+
+
+class SiteHead:
+    """Its methods block, because Hypothesis runs no coroutines."""
+
+    def __init__(self, head, run):
+        self._head = head
+        self._run = run
+        self._site = Site()
+        self._contents = {}
+        self._objects = []
+        self._system = []
+        self._times = itertools.count(1)
+        self.store = head.store
+        put(self.store, _JUNK)
+
+    def first_search(self, site):
+        """Return the unused files of a site that is new to the agent."""
+        self.reset()
+        self.show(site)
+        return self.search()
+
+    def reset(self):
+        """Empty the store, and let the agent forget it."""
+        self._head.set("files", min_age=0.0)
+        self.show(Site())
+        assert not self.search()
+
+    def hold_former_references(self):
+        """Until `reset`, the grace period of a reference does not end, because the agent's clock stands still."""
+        self._head.set("files", min_age=0.002)
+
+    def ask(self):
+        """Return the status and the envelope of one search."""
+        return self._run(self._head.ask("GET", "/head/files/unused"))
+
+    def search(self):
+        """Return the unused files, once the newest file is old enough to be one."""
+        answer = self._run(
+            eventually(
+                lambda: self._head.answer("GET", "/head/files/unused"),
+                lambda seen: not any("files.min_age is" in file["reason"] for file in _junk_in(seen["meta"]["kept"])),
+            )
+        )
+        assert _junk_in(answer["data"]), answer
+        return self.list_unused(answer)
+
+    def list_unused(self, answer):
+        """Return the files of the site that an answer lists."""
+        return {file["filename"] for file in answer["data"]}.intersection(self._site.files)
+
+    def show(self, site):
+        """Change to this site. A file with the same content is not touched, so the agent may use its cache."""
+        contents = dict.fromkeys(site.files, BINARY)
+        for text in site.texts:
+            contents[text] = "".join(f"fetch {word}\n" for word in self._spell(site, text)) or "true\n"
+        for tree in set(self._site.large_trees).difference(site.large_trees):
+            self._remove_tree(tree)
+        for name in [*(self._contents.keys() - contents.keys()), *dict(self._site.links)]:
+            _remove(self.store / name)
+
+        for tree in set(site.large_trees).difference(self._site.large_trees):
+            self._add_tree(tree)
+        for name, content in sorted(contents.items() - self._contents.items()):
+            # Two versions within one tick of the kernel's clock must differ in their times.
+            os.utime(put(self.store, name, content), (0, next(self._times)))
+        for link, target in site.links:
+            (self.store / link).parent.mkdir(exist_ok=True)
+            (self.store / link).symlink_to(relpath(f"/{target}", f"/{dirname(link)}"))
+        put(self.store, _JUNK)
+        self._site = site
+        self._contents = contents
+        self._run(self._replace_objects(site))
+
+    def _spell(self, site, place):
+        return [word.prefix.replace(STORE, str(self.store)) + word.path for word in site.words_in(place)]
+
+    async def _replace_objects(self, site):
+        """A changed boot configuration would keep what its previous version named."""
+        while self._objects:
+            await self._head.data("DELETE", self._objects.pop())
+        if cmdline := " ".join(f"fetch={word}" for word in self._spell(site, CMDLINE)):
+            await self._head.data("POST", "/bootconfigs", {"name": "boot", "cmdline": cmdline})
+            self._objects.append("/bootconfig/boot")
+        if urls := self._spell(site, REPOSITORY):
+            await self._head.data("POST", "/repos", {"name": "extras", "urls": urls})
+            self._objects.append("/repo/extras")
+
+    def _add_tree(self, tree):
+        """The many files are made once, and wait outside the store."""
+        spare = self._head.directory / tree
+        if not spare.exists():
+            for number in range(1001):
+                put(spare, f"lib{number}.so" if tree == ROOT else f"p{number}.rpm")
+        os.renames(spare, self.store / _BULK[tree])
+        if tree == ROOT:
+            self._system = put_system(self.store / ROOT)
+
+    def _remove_tree(self, tree):
+        if tree == ROOT:
+            for path in self._system:
+                _remove(path)
+        os.renames(self.store / _BULK[tree], self._head.directory / tree)
+
+
+def _junk_in(files):
+    return [file for file in files if file["filename"] == _JUNK]
+
+
+def _remove(path):
+    path.unlink()
+    if not any(path.parent.iterdir()):
+        os.removedirs(path.parent)
+
+
+@contextlib.contextmanager
+def site_head(directory):
+    """Run an agent without periodic work, so that only the test starts a search."""
+    head = LocalHead(directory, clock=StillClock())
+    ready = asyncio.Event()
+    done = asyncio.Event()
+
+    async def serve():
+        async with head.built(), head.serving(tasks=[]):
+            ready.set()
+            await done.wait()
+
+    with asyncio.Runner(loop_factory=EventLoop) as runner:
+        run = runner.get_loop().run_until_complete
+        server = runner.get_loop().create_task(serve())
+        server.add_done_callback(lambda _: ready.set())
+        try:
+            run(ready.wait())
+            yield SiteHead(head, run)
+        finally:
+            done.set()
+            run(server)
