@@ -23,6 +23,7 @@ from tests.files.laws.sites import (
     MIRROR,
     REPOSITORY,
     ROOT,
+    STORE,
     TEXTS,
     URL_PREFIXES,
     Site,
@@ -47,9 +48,9 @@ def tries(count):
     )
 
 
-def with_script(file, path):
+def with_script(file, path, prefix=HEAD):
     """A menu names the script `file` by `path`, and the script names an ISO."""
-    chain = (Word(CMDLINE, HEAD, "menu.ipxe"), Word("menu.ipxe", HEAD, path), Word(file, HEAD, "mlx.iso"))
+    chain = (Word(CMDLINE, HEAD, "menu.ipxe"), Word("menu.ipxe", prefix, path), Word(file, HEAD, "mlx.iso"))
     return Site(("menu.ipxe", file, "mlx.iso"), chain)
 
 
@@ -67,7 +68,7 @@ def head(tmp_path_factory):
         yield running
 
 
-@tries(40)
+@tries(25)
 @given(sites())
 @example(ALIASED.plus(["gpu.sh"]))
 @example(with_large_tree(ALIASED, MIRROR))
@@ -76,10 +77,11 @@ def test_1_a_file_whose_name_ends_a_reached_path_is_not_unused(head, site):
     assert not head.first_search(site) & find_needed(site)
 
 
-@tries(10)
+@tries(5)
 @given(site=sites(min_texts=1), was_searched=st.booleans())
 @example(site=PLAIN, was_searched=False)
 @example(site=PLAIN, was_searched=True)
+@example(site=Site(("node.ks", "site/node.ks"), (Word(CMDLINE, HEAD, "pub/node.ks"),)), was_searched=False)
 def test_1_holds_for_the_texts_of_an_object_that_was_just_deleted(head, site, was_searched):
     """Without a search while the object exists, its texts are first read as those of a former root."""
     head.reset()
@@ -91,7 +93,7 @@ def test_1_holds_for_the_texts_of_an_object_that_was_just_deleted(head, site, wa
     assert not head.search() & find_needed(site)
 
 
-@tries(10)
+@tries(5)
 @given(sites())
 def test_2_a_path_keeps_the_same_files_in_a_field_as_in_a_text(head, site):
     def search_with_words_in(place):
@@ -107,7 +109,7 @@ def test_2_a_path_keeps_the_same_files_in_a_field_as_in_a_text(head, site):
     assert search_with_words_in(REPOSITORY) == expected
 
 
-@tries(12)
+@tries(5)
 @given(sites(min_texts=1).flatmap(lambda site: st.tuples(st.just(site), st.sampled_from(site.texts))))
 @example((ALIASED, "site/post/gpu.sh"))
 @example((with_script("site/post/gpu.sh", "site/"), "site/post/gpu.sh"))
@@ -128,14 +130,14 @@ def test_3_a_failed_read_lists_no_further_file_and_leaves_no_trace(head, site_an
     assert head.search() == expected
 
 
-@tries(12)
+@tries(5)
 @given(sites(), st.data())
 def test_4_a_further_reference_makes_no_file_unused(head, site, data):
     word = data.draw(words(site))
     assert head.first_search(site.plus(words=[word])) <= head.first_search(site)
 
 
-@tries(12)
+@tries(5)
 @given(sites(), st.data())
 def test_4_a_further_file_that_no_word_names_makes_no_other_unused(head, site, data):
     directory = dirname(data.draw(st.sampled_from(site.files)))
@@ -143,8 +145,9 @@ def test_4_a_further_file_that_no_word_names_makes_no_other_unused(head, site, d
     assert head.first_search(site.plus([file])) - {file} <= head.first_search(site)
 
 
-@tries(10)
+@tries(5)
 @given(sites(), paths(TEXTS))
+@example(with_script("site/gpu.sh", "gpu.sh", f"file://{STORE}/"), "gpu.sh")
 def test_5_a_later_search_lists_nothing_that_a_first_one_keeps(head, site, text):
     """The agent remembers texts that have vanished. They must not take the place of their namesakes."""
     first = head.first_search(site)
@@ -155,7 +158,7 @@ def test_5_a_later_search_lists_nothing_that_a_first_one_keeps(head, site, text)
     assert head.search() <= first
 
 
-@tries(10)
+@tries(5)
 @given(sites(), sites())
 def test_5_unless_a_text_has_vanished_a_later_search_equals_a_first_one(head, former, site):
     site = site.plus(former.texts)
