@@ -42,8 +42,8 @@ help:
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
 	@echo 'make lint          ruff, mypy, import-linter'
-	@echo 'make bench         benchmarks, against the last release (BENCH="ctl scan", AGAINST=COMMIT or none)'
 	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, SITES=, PARSER_SECONDS=, HOURS=, SEED=)'
+	@echo 'make bench         benchmarks, against the last release (BENCH="ctl search", AGAINST=COMMIT or none)'
 	@echo 'make setup         install everything that these targets need'
 	@echo 'make install       install the files (DESTDIR=, prefix=/usr)'
 	@echo 'make deb           packages for Debian 12 and 13, in build/packages'
@@ -241,7 +241,7 @@ test-without-root: setup build/debian-13 build/debian-13-libraries
 	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
 endif
 
-bench: setup
+bench: setup build/debian-13
 	@packaging/scripts/apt-install-missing tests/setup/depends/bench
 	@$(python) -m tests.bench $(BENCH) $(if $(AGAINST),--against '$(AGAINST)') --arguments='$(ARGS)'
 

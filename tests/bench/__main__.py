@@ -5,33 +5,55 @@ from __future__ import annotations
 import argparse
 import os
 import shlex
+import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
-from tests.bench.figures import compare, read_figures
+from tests.bench.figures import compare, find_missing_figures, read_figures
+from tests.bench.sizes import TINY_VARIABLE
 from tests.support.booted.packages import previous_commit, previous_tree, share_libraries
 from tests.support.heads.layers import CHECKOUT
 
 
+class BenchFailed(Exception):
+    """A benchmark has found a wrong answer, has crashed, or lacks a figure."""
+
+
 def find_benches(tree: Path) -> dict[str, str]:
     """Return the module of each benchmark of a source tree, by its name."""
-    files = sorted((tree / "tests/bench").glob("*.py"))
-    programs = [file.stem for file in files if file.stem != "__main__" and "\nif __name__ ==" in file.read_text()]
-    return {stem.removeprefix("bench_"): f"tests.bench.{stem}" for stem in programs}
+    files = sorted(tree.glob("tests/bench/bench_*.py"))
+    return {file.stem.removeprefix("bench_"): f"tests.bench.{file.stem}" for file in files}
 
 
-def run_bench(tree: Path, name: str, title: str, words: list[str]) -> tuple[dict[str, float], bool]:
-    """Run a benchmark of a tree, and show its output. Return its figures, and whether it has succeeded."""
-    print(f"\n== {name}, {title}", flush=True)
+def run_bench(tree: Path, name: str, words: Sequence[str] = (), *, is_tiny: bool = False) -> dict[str, float]:
+    """Run a benchmark of a tree, show its output, and return its figures. Raises BenchFailed."""
     argv = [sys.executable, "-u", "-m", find_benches(tree)[name], *words]
-    environment, output = {**os.environ, "PYTHONPATH": str(tree), "MAKEFLAGS": ""}, ""
+    environment = {
+        **os.environ,
+        "PYTHONPATH": str(tree),
+        "MAKEFLAGS": "",
+        "PYTHONOPTIMIZE": "",  # The benchmarks check their answers with assert.
+        TINY_VARIABLE: "1" if is_tiny else "",
+    }
+    output = ""
     with subprocess.Popen(argv, cwd=tree, env=environment, stdout=subprocess.PIPE, text=True) as process:
-        for line in process.stdout or ():
-            print(line, end="", flush=True)
-            output += line
-    return read_figures(name, output), process.returncode == 0
+        try:
+            for line in process.stdout or ():
+                print(line, end="", flush=True)
+                output += line
+        except KeyboardInterrupt:
+            raise  # The benchmark has got the signal too, and is cleaning up.
+        except BaseException:
+            process.send_signal(signal.SIGINT)  # Otherwise a test's timeout would wait for it.
+            raise
+    if process.returncode:
+        raise BenchFailed(f"exit status {process.returncode}")
+    if missing := find_missing_figures(name, output):
+        raise BenchFailed(f"no figure for {'; '.join(missing)}")
+    return read_figures(name, output)
 
 
 def main() -> int:
@@ -55,12 +77,14 @@ def main() -> int:
         for name in options.names or benches:
             for title, tree in trees.items():
                 if name in find_benches(tree):
-                    found, has_succeeded = run_bench(tree, name, title, options.arguments)
-                    figures[title] |= found
-                    failed += [] if has_succeeded else [f"{name} ({title})"]
+                    print(f"\n== {name}, {title}", flush=True)
+                    try:
+                        figures[title] |= run_bench(tree, name, options.arguments)
+                    except BenchFailed as err:
+                        failed.append(f"{name} ({title}): {err}")
     print("", *compare(figures[release], figures["now"], release), sep="\n")
-    if failed:
-        print(f"Failed: {', '.join(failed)}", file=sys.stderr)
+    for failure in failed:
+        print(f"Failed: {failure}", file=sys.stderr)
     return 1 if failed else 0
 
 

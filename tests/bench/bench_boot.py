@@ -1,4 +1,4 @@
-"""How soon a set is in force, and what else a change rewrites: `python -m tests.bench.bench_boot`."""
+"""How soon a set is in force, and what else a change rewrites."""
 
 from __future__ import annotations
 
@@ -9,11 +9,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.bench.sizes import IS_TINY, rounds
 from tests.support.agents.daemon import configure, ready
 from tests.support.waiting import wait_for
 from tests.support.web.http import client
 
-ROUNDS = 10
+ROUNDS = rounds(10)
+COUNTS = (3,) if IS_TINY else (1, 1000)
 AT_ONCE = 25
 """Boot configurations that are added together. Then one round of the agent takes up many."""
 
@@ -38,20 +40,22 @@ async def measure(count: int, place: Path) -> None:
             before, times = _stamps(boot), []
             for _ in range(ROUNDS):
                 former = link.readlink()
-                async with http.put("/bootconfig/b0/kernel", data=os.urandom(2**20)) as answer:
+                kernel = os.urandom(2**20)
+                async with http.put("/bootconfig/b0/kernel", data=kernel) as answer:
                     assert answer.ok, await answer.text()
                 began = time.monotonic()
                 await wait_for(lambda former=former: link.readlink() != former)
                 times.append(time.monotonic() - began)
+                assert (link / "kernel").read_bytes() == kernel, "the boot directory has another kernel"
             after = _stamps(boot)
     others = sum(before[path] != after[path] for path in before if path != link)
-    print(f"{count} boot configurations: median {statistics.median(times):.2f} s, maximum {max(times):.2f} s, ", end="")
-    print(f"{others} other entries rewritten", flush=True)
+    assert not others, f"{others} other entries were rewritten"
+    print(f"{count} boot configurations: median {statistics.median(times):.2f} s, maximum {max(times):.2f} s")
 
 
 def main() -> None:
     """Measure in two sizes."""
-    for count in (1, 1000):
+    for count in COUNTS:
         with tempfile.TemporaryDirectory() as directory:
             asyncio.run(measure(count, Path(directory)))
 

@@ -1,4 +1,4 @@
-"""How live heads take faults: three heads with the default heartbeat, then two, then fifteen.
+"""How live heads take faults: three heads with the default heartbeat, then fifteen at rest.
 
 A row a case: what was measured, and the goal. Times run from the moment of the fault. From the environment: ROUNDS,
 how often what is cheap is repeated, and CASES, words of which the names of the cases to run contain one. The heads'
@@ -12,39 +12,32 @@ from collections.abc import Iterable
 
 from tests.bench.cluster import cases
 from tests.bench.cluster.cases import Case, Row
-from tests.bench.cluster.cost import cost
+from tests.bench.cluster.cost import MANY, cost
+from tests.bench.sizes import rounds
 from tests.support.heads import Heads
 from tests.support.heads.cluster import Cluster
 
-ROUNDS = int(os.environ.get("ROUNDS", "3"))
+ROUNDS = rounds(3)
 WANTED = os.environ.get("CASES", "").split()
 
 OF_THREE: tuple[Case, ...] = (
     cases.power_off,
     cases.killed_for_good,
     cases.clean_stop,
-    cases.planned_restart,
-    cases.observer_stopped,
-    cases.one_way_cut,
-    cases.switch_restart,
-    cases.clock_off,
-    cases.loss,
-    cases.minority,
     cases.removal,
     cases.leader_killed,
-    cases.member_stopped,
-    cases.leader_stopped,
 )
-OF_TWO: tuple[Case, ...] = (cases.killed_for_good,)
 
 
 def main() -> None:
     """Print the table."""
+    names = [case.__name__ for case in (*OF_THREE, cost)]
+    for word in WANTED:
+        assert any(word in name for name in names), f"there is no case {word}. There are: {', '.join(names)}"
     with Heads() as heads:
         _run(heads, 3, OF_THREE)
-        _run(heads, 2, OF_TWO)
         if _wanted("cost"):
-            _print("15 heads", cost(heads))
+            _print(f"{MANY} heads", cost(heads))
 
 
 def _run(heads: Heads, count: int, chosen: Iterable[Case]) -> None:

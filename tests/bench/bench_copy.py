@@ -1,6 +1,6 @@
 """A copy between two heads, against `curl` from nginx over TLS followed by `openssl sha256`.
 
-    SIZE=1G ROUNDS=5 python -m tests.bench.bench_copy
+    SIZE=1G ROUNDS=5 make bench BENCH=copy
 
 The agents and nginx are processes on loopback, and all files are in $TMPDIR. Both ways run in turn, and the ratio is
 that of the medians. The heads' time includes an fsync, so the baseline is also shown with one.
@@ -12,6 +12,7 @@ import asyncio
 import hashlib
 import os
 import re
+import shutil
 import socket
 import statistics
 import subprocess
@@ -24,13 +25,15 @@ from pathlib import Path
 from agent.base.durable_files import fsync_path
 from agent.base.forms import parse_size
 from tests.bench.processor_time import processor_time
-from tests.support.agents.daemon import Daemon, configure, free_port, ready
+from tests.bench.sizes import IS_TINY, rounds
+from tests.support.agents.daemon import ROOT, Daemon, configure, free_port, ready
 from tests.support.etcd.members import server_certificate
 from tests.support.keys.pki import authority
 from tests.support.waiting import eventually, wait_for
 
 MIB = 2**20
-SIZE, ROUNDS = parse_size(os.environ.get("SIZE", "1G")), int(os.environ.get("ROUNDS", "5"))
+SIZE = MIB if IS_TINY else parse_size(os.environ.get("SIZE", "1G"))
+ROUNDS = rounds(5)
 NAME = "compute.squashfs"
 NGINX = """\
 daemon off; master_process off; pid {place}/nginx.pid;
@@ -67,7 +70,8 @@ def nginx(place: Path, root: Path) -> Iterator[int]:
     (place / "ca.pem").write_text(ca.pem)
     server_certificate(ca, ["127.0.0.1"]).write(place / "server.pem")
     (place / "nginx.conf").write_text(NGINX.format(place=place, port=port, root=root))
-    with subprocess.Popen(["/usr/sbin/nginx", "-e", "stderr", "-c", place / "nginx.conf"]) as process:
+    program = shutil.which("nginx") or ROOT / "build/nginx"
+    with subprocess.Popen([program, "-e", "stderr", "-c", place / "nginx.conf"]) as process:
         try:
             yield port
         finally:
@@ -93,7 +97,7 @@ def baseline(place: Path, port: int, digits: str) -> tuple[float, float]:
     return checked - begun, synced - begun
 
 
-async def sync(head: Daemon) -> float:
+async def sync(head: Daemon, digits: str) -> float:
     """Seconds until the head has fetched, checked and renamed the file."""
     begun = time.perf_counter()
     job = await head.data("POST", "/head/files/sync")
@@ -101,7 +105,9 @@ async def sync(head: Daemon) -> float:
         job = await head.data("GET", f"/head/files/jobs/{job['id']}")
     took = time.perf_counter() - begun
     assert [(file["state"], file["action"]) for file in job["files"]] == [("intact", "fetched")], job
-    (head.directory / "store" / NAME).unlink()
+    with (head.store / NAME).open("rb") as file:
+        assert hashlib.file_digest(file, "sha256").hexdigest() == digits, "the copy is corrupt"
+    (head.store / NAME).unlink()
     return took
 
 
@@ -126,16 +132,18 @@ async def measure(directory: Path) -> None:
         await wait_for(lambda: listens(port))
         before = {name: head.memory() for name, head in heads.items()}
         spent = {name: processor_time(head.process.pid) for name, head in heads.items()}
-        rounds = [(*await asyncio.to_thread(baseline, place, port, digits), await sync(target)) for _ in range(ROUNDS)]
-        plain, synced, own = (statistics.median(times) for times in zip(*rounds, strict=True))
-        ratios = sorted(one[2] / one[0] for one in rounds)
+        samples = [
+            (*await asyncio.to_thread(baseline, place, port, digits), await sync(target, digits)) for _ in range(ROUNDS)
+        ]
+        plain, synced, own = (statistics.median(times) for times in zip(*samples, strict=True))
+        ratios = sorted(one[2] / one[0] for one in samples)
         print(f"{SIZE / MIB:.0f} MiB, medians of {ROUNDS} rounds, load {os.getloadavg()[0]:.1f}")
         print(f"curl and openssl {plain:.2f} s, with fsync {synced:.2f} s; between heads {own:.2f} s")
         print(f"ratio {own / plain:.2f} (rounds: {ratios[0]:.2f} to {ratios[-1]:.2f}), with fsync {own / synced:.2f}")
         tools = os.times()
         print(f"curl and openssl: {(tools.children_user + tools.children_system) / ROUNDS:.2f} s of a core")
         for name, head in heads.items():
-            more = (peak_memory(head) - before[name]) / MIB
+            more = max(0, peak_memory(head) - before[name]) / MIB
             busy = (processor_time(head.process.pid) - spent[name]) / ROUNDS
             suspect = head.log.count("Head is suspect")
             print(f"{name}: {busy:.2f} s of a core, {more:.1f} MiB more at its peak, {suspect} times `suspect`")

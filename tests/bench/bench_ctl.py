@@ -6,7 +6,6 @@ turn; ratios are of medians.
 
 from __future__ import annotations
 
-import os
 import shutil
 import statistics
 import subprocess
@@ -15,10 +14,11 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.support.ctl.running import ONE, ROOT, THREE_HEADS, heads_answer, service
+from tests.bench.sizes import rounds
+from tests.support.ctl.running import ROOT, THREE_HEADS, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 
-ROUNDS = int(os.environ.get("ROUNDS", "60"))
+ROUNDS = rounds(60)
 PYTHON = ("/usr/bin/python3", "-I")
 BASELINE = """\
 import http.client, json, socket, sys
@@ -30,11 +30,12 @@ data = json.loads(connection.getresponse().read())["data"]
 for row in data.values() if isinstance(data, dict) else data:
     print(*row.values(), sep="  ")
 """
-COMMANDS = {"heads ls": "/heads", "services ls": "/head/services", "database backups": "/database/backups"}
+SERVICES = [f"service{number}" for number in range(10)]
+COMMANDS = {"heads ls": ("/heads", ["rack-a", "rack-b", "rack-c"]), "services ls": ("/head/services", SERVICES)}
+"""The route of each command, and the names that it must print."""
 ANSWERS: Answers = {
     "GET /heads": heads_answer(THREE_HEADS),
-    "GET /head/services": ok([service(f"service{n}") for n in range(10)]),
-    "GET /database/backups": ok([{"name": ONE, "path": ONE, "bytes": 1, "made": "-"}]),
+    "GET /head/services": ok([service(name) for name in SERVICES]),
 }
 
 
@@ -49,11 +50,13 @@ def install(directory: Path) -> Path:
     return launcher
 
 
-def took(command: list[str]) -> float:
+def took(command: list[str], names: list[str]) -> float:
     """Seconds from start to end."""
     begun = time.perf_counter()
-    subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
-    return time.perf_counter() - begun
+    output = subprocess.check_output(command, text=True)
+    seconds = time.perf_counter() - begun
+    assert all(name in output for name in names), output
+    return seconds
 
 
 def main() -> None:
@@ -63,10 +66,10 @@ def main() -> None:
         launcher = install(directory / "installed")
         (directory / "baseline.py").write_text(BASELINE)
         with scripted(directory, ANSWERS) as agent:
-            for words, route in COMMANDS.items():
+            for words, (route, names) in COMMANDS.items():
                 baseline = [*PYTHON, str(directory / "baseline.py"), str(agent.socket), route]
                 command = [*PYTHON, str(launcher), "--socket", str(agent.socket), *words.split()]
-                pairs = [(took(baseline), took(command)) for _ in range(ROUNDS)]
+                pairs = [(took(baseline, names), took(command, names)) for _ in range(ROUNDS)]
                 base, own = (statistics.median(pair[side] for pair in pairs) * 1000 for side in (0, 1))
                 print(
                     f"cw-headctl {words}, ms: http.client script {base:.1f}, command {own:.1f}, ratio {own / base:.2f}"

@@ -11,10 +11,11 @@ import statistics
 import time
 
 from tests.bench.processor_time import processor_time
+from tests.bench.sizes import IS_TINY, rounds
 from tests.support.heads import Head, Heads
 
-ROUNDS = int(os.environ.get("ROUNDS", "15"))
-IDLE = float(os.environ.get("IDLE", "30"))
+ROUNDS = rounds(15)
+IDLE = 0.5 if IS_TINY else float(os.environ.get("IDLE", "30"))
 """Seconds over which idle CPU is measured."""
 
 BASELINE = """\
@@ -94,10 +95,12 @@ def main() -> None:
                     memory[unit].append(resident(head, unit))
                 head.systemctl("stop", unit)
         head.systemctl("start", "bench-agent")
-        time.sleep(3)
+        time.sleep(0 if IS_TINY else 3)
         before = cpu(head, "bench-agent")
         time.sleep(IDLE)
         idle = (cpu(head, "bench-agent") - before) / IDLE
+        # A hung agent would be idle, too.
+        head.run("cw-headctl", "--socket", "/run/bench.sock", "heads", "ls")
     _row("exec to READY, s", took, "1.3")
     _row("resident memory, MiB", memory, "1.25")
     print(f"idle CPU over {IDLE:.0f} s: {idle:.3%} (goal: under 0.15 %)")

@@ -27,12 +27,14 @@ from agent.web.connection_limits import (
 from agent.web.connections import MAX_BYTES_AHEAD
 from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
 from tests.bench.processor_time import processor_time
+from tests.bench.sizes import IS_TINY
 from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.waiting import eventually
 from tests.support.web.http import client
 
-PEERS, FILES = 14, 300_000
-REST = 10.0
+PEERS = 1 if IS_TINY else 14
+FILES = 100 if IS_TINY else 300_000
+REST = 0.2 if IS_TINY else 10.0
 """Seconds for which an agent is measured at rest."""
 
 
@@ -78,7 +80,7 @@ class Clients(contextlib.ExitStack):
 
     def tcp(self, count: int, data: bytes, context: ssl.SSLContext | None = None, *, answered: bool = True) -> None:
         sockets = []
-        for number in range(count):
+        for number in range(2 if IS_TINY else count):
             sock = self.enter_context(socket.socket())
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -92,7 +94,7 @@ class Clients(contextlib.ExitStack):
             assert sock.recv(12).startswith(b"HTTP/1.1 200" if context else b"\x16")
 
     def unix(self, count: int, data: bytes) -> None:
-        for _ in range(count):
+        for _ in range(2 if IS_TINY else count):
             sock = self.enter_context(socket.socket(socket.AF_UNIX))
             sock.connect(str(self._agent.unix))
             sock.sendall(data)
@@ -146,18 +148,20 @@ async def measure(directory: Path) -> None:
         await report_rest(agent, f"with {PEERS} peers")
         for number in range(FILES):
             (agent.directory / "store" / f"{number:040}").touch()
-        await asyncio.sleep(1)
+        await asyncio.sleep(2)  # Longer than min_age.
         async with (
             client(agent.unix) as session,
             session.get("/head/files/unused", timeout=ClientTimeout(600)) as response,
         ):
             unused = (await response.json())["data"]
+        assert len(unused) == FILES, f"{len(unused)} of {FILES} unused files are listed"
         report(agent, f"peak of a scan that lists {len(unused)} unused files", "VmHWM")
         report(agent, "after the scan")
         await reach_limits(agent, peers[0])
 
 
 if __name__ == "__main__":
-    resource.setrlimit(resource.RLIMIT_NOFILE, (16384, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    if not IS_TINY:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (16384, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     with tempfile.TemporaryDirectory() as temporary:
         asyncio.run(measure(Path(temporary)))

@@ -10,37 +10,25 @@ from collections.abc import Iterator, Mapping
 
 WORSE = 1.2
 """A figure is marked from so many times that of the release."""
-_LAYOUT = r"^(\S[^:\n]*): \d+ files.*\n(?:  .*\n)*?"
 FIGURES = {
     "boot": {"{}: until in force, s": r"^(\d+ boot configurations): median (#)"},
-    "cluster": {"{}": r"^(\d+ heads: .*?)(?: \([\d.]+ MiB\))?: (?:median |p50 )?(#)(?:%| MiB| s|,| \(goal)"},
+    "cluster": {"{}": r"^(\d+ heads: .*?)(?: \([\d.]+ MiB\))?: (?:median|p50) (-?#)(?:%| MiB| s)"},
     "copy": {
         "time, ratio": r"^ratio (#)",
         "{}: seconds of a core": r"^(source|target): (#) s",
         "{}: more memory, MiB": r"^(source|target): .* (#) MiB",
     },
     "ctl": {"{}, ratio": r"^(cw-headctl .*), ms: .* ratio (#)"},
-    "detection": {
-        "{}: a heartbeat, ratio": r"^(\d+ heads, \w+ \w+) +# +# +(#)",
-        "{}: % of a core": r"^(\d+ heads, \w+ \w+) .* (#)%",
-    },
-    "etcd": {
-        "commit, ratio": r"^commit .* (#) of it",
-        "read, ms": r"^read +p50 +(#)",
-        "idle store, % of a core": r"^idle store +(#)%",
-        "{}: longest gap, s": r"^(.*?) +longest gap between two commits +(#)",
-    },
-    "events": {"{}, ms": r"^  (\d+ readers): median (#)"},
     "footprint": {"{}, ratio": r"^([^,\n]*), \w+: baseline .* ratio (#)", "idle, % of a core": r"^idle CPU .*?: (#)%"},
     "memory": {"{}, MiB": r"^(\w[^,\n]*).*: (#) MiB$", "{}, % of a core": r"^(.*), at (#)% of a core"},
-    "metrics": {"a scrape, ratio": r"ratio (#)", "on the event loop, ms": r"on the event loop (#)"},
-    "references": {"{}, s": r"^(.*): (#) s, \+", "{}, MiB": r"^(.*): # s, \+(#) MiB"},
-    "scan": {
-        "{}: time, ratio": _LAYOUT + r"  the agent: (#) times",
-        "{}: more memory, MiB": _LAYOUT + r"  memory: \+(#)",
-        "{}: loop lag, p99, ms": _LAYOUT + r"  loop lag: .*?p99 (#)",
+    "search": {
+        "{}: first, s": r"^(\S+ x#): .* first (#) s",
+        "{}: later, s": r"^(\S+ x#): .* later (#) s",
+        "{}: later, ratio": r"^(\S+ x#): .* ratio (#)",
+        "{}: peak, MiB": r"^(\S+ x#): .* peak (#) MiB",
+        "{}: stall, s": r"^(\S+ x#): .* stall (#) s",
     },
-    "services": {"a request, ratio": r"bare aiohttp .*? ratio (#)", "a death, ms": r"table ready: median (#)"},
+    "services": {"a request, ratio": r"bare aiohttp .*? ratio (#)"},
 }
 """For each benchmark, the names and patterns of its figures. Less is better.
 
@@ -52,9 +40,18 @@ def read_figures(bench: str, output: str) -> dict[str, float]:
     """Return the figures in the output of a benchmark, by name."""
     return {
         f"{bench}: {name.format(*found.groups())}": float(found.groups()[-1])
-        for name, pattern in FIGURES.get(bench, {}).items()
-        for found in re.finditer(pattern.replace("#", r"\d+(?:\.\d+)?"), output, re.MULTILINE)
+        for name, pattern in FIGURES[bench].items()
+        for found in _find(pattern, output)
     }
+
+
+def find_missing_figures(bench: str, output: str) -> list[str]:
+    """Return the names of the figures that a benchmark must print, and has not."""
+    return [name.format("*") for name, pattern in FIGURES[bench].items() if not _find(pattern, output)]
+
+
+def _find(pattern: str, output: str) -> list[re.Match[str]]:
+    return list(re.finditer(pattern.replace("#", r"\d+(?:\.\d+)?"), output, re.MULTILINE))
 
 
 def compare(release: Mapping[str, float], now: Mapping[str, float], title: str) -> Iterator[str]:

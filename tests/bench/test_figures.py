@@ -8,22 +8,14 @@ from tests.bench.__main__ import find_benches
 from tests.bench.figures import FIGURES, compare, read_figures
 from tests.support.heads.layers import CHECKOUT
 
-SCAN = """\
-flat: 300000 files, 3000 unreferenced; `find | sort | comm` takes 0.61 s
-  the agent: 3.21 times as long (goal 0.7)
-  memory: +143 MiB (goal 80)
-cas: 300000 files, 3000 unreferenced; `find | sort | comm` takes 1.20 s
-  the agent: 3.67 times as long (goal 0.7)
-"""
-
 
 def test_every_benchmark_has_figures():
     assert find_benches(CHECKOUT).keys() == FIGURES.keys(), "add its patterns to tests/bench/figures.py"
 
 
-def test_a_figure_belongs_to_the_heading_above_it():
-    figures = {"scan: flat: time, ratio": 3.21, "scan: cas: time, ratio": 3.67, "scan: flat: more memory, MiB": 143}
-    assert read_figures("scan", SCAN) == figures
+def test_a_figure_is_named_by_its_line():
+    output = "rpm x1: 9 files, later 0.5 s\nrpm x10: 90 files, later 4.5 s\nroot x1: FAILED: TimeoutError()\n"
+    assert read_figures("search", output) == {"search: rpm x1: later, s": 0.5, "search: rpm x10: later, s": 4.5}
 
 
 @pytest.mark.parametrize(

@@ -10,11 +10,12 @@ from pathlib import Path
 from agent.database.build import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
 from tests.bench.processor_time import processor_time
+from tests.bench.sizes import IS_TINY
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, everywhere
 
-MANY = 15
-WINDOW = 60.0
+MANY = 2 if IS_TINY else 15
+WINDOW = 0.5 if IS_TINY else 60.0
 """Seconds over which CPU is measured."""
 
 
@@ -54,10 +55,15 @@ def cost(heads: Heads) -> Iterator[Row]:
         cluster.settled(seconds=120)
         assert sqlite.well(machines[0])
         etcd.settled()
-        everywhere(
-            machines, lambda head: any(head.path(f"{STATE}/backups").glob("*.db")), "a backup", 2 * FIRST_BACKUP_DELAY
-        )
+        if not IS_TINY:
+            everywhere(
+                machines,
+                lambda head: any(head.path(f"{STATE}/backups").glob("*.db")),
+                "a backup",
+                2 * FIRST_BACKUP_DELAY,
+            )
         (alone, _, *shares), (on_sqlite, on_etcd, *sizes) = at_rest(machines)
+        cluster.settled()  # Heads that have lost each other would be cheap.
     finally:
         heads.shut_down_all(machines)
     yield Row(

@@ -1,0 +1,27 @@
+"""Each benchmark runs at a tiny size, gets right answers, and gives all its figures."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.bench.__main__ import find_benches, run_bench
+from tests.bench.search.stores import STORES
+from tests.support.heads.layers import CHECKOUT
+
+pytestmark = [pytest.mark.release, pytest.mark.booted]
+
+FIGURE_COUNTS = {"boot": 1, "cluster": 8, "copy": 5, "ctl": 2, "footprint": 3, "memory": 9, "services": 1}
+
+
+@pytest.mark.parametrize("name", sorted(find_benches(CHECKOUT).keys() - {"search"}))
+def test_a_benchmark_gives_all_its_figures(name, monkeypatch):
+    monkeypatch.delenv("CASES", raising=False)
+    assert len(run_bench(CHECKOUT, name, is_tiny=True)) == FIGURE_COUNTS[name]
+
+
+@pytest.mark.fetched("debian-13")
+def test_the_search_is_right_on_each_store():
+    # Stores share an agent to save time. The real root stays apart: its texts may guess at the others' unused files.
+    real = ["root", "links"]
+    generated = [name for name in STORES if name not in real]
+    assert run_bench(CHECKOUT, "search", ["+".join(real), "+".join(generated)], is_tiny=True)
