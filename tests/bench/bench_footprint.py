@@ -10,6 +10,7 @@ import os
 import statistics
 import time
 
+from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY, rounds
 from tests.support.heads import Head, Heads
@@ -75,7 +76,7 @@ def resident(head: Head, unit: str) -> float:
 
 def cpu(head: Head, unit: str) -> float:
     """The CPU seconds that the service has used."""
-    (pid,) = head.processes(f"{unit}.service")
+    pid = main_process(head, f"{unit}.service")
     return processor_time(pid)
 
 

@@ -10,6 +10,7 @@ import json
 import socket
 import statistics
 
+from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY, rounds
 from tests.demo.throwaway import furnish
@@ -72,7 +73,7 @@ class Subject:
         return data
 
     def _cpu(self) -> float:
-        (pid,) = self.head.processes(self.unit)
+        pid = main_process(self.head, self.unit)
         return processor_time(pid)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.database.build import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
+from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY
 from tests.support.heads import Head, Heads
@@ -21,13 +22,13 @@ WINDOW = 0.5 if IS_TINY else 60.0
 
 def cpu(head: Head) -> float:
     """Return the CPU seconds that the agent has used."""
-    (pid,) = head.processes()
+    pid = main_process(head)
     return processor_time(pid)
 
 
 def resident(head: Head) -> float:
     """The agent's resident memory in MiB."""
-    (pid,) = head.processes()
+    pid = main_process(head)
     return int(Path(f"/proc/{pid}/status").read_text().split("VmRSS:")[1].split()[0]) / 1024
 
 
