@@ -14,8 +14,9 @@ from agent.copies.holders import inventory
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
-from agent.files.references import walk
+from agent.files.references import budget, walk
 from agent.files.references.match import scope
+from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES
 from agent.files.references.texts import reader as text_reader
 from agent.files.references.texts import unscanned
 from agent.files.references.words import readings, scanner
@@ -138,6 +139,8 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
+    "one search: memory of the agent, and processor time": (budget.MAX_MEMORY, budget.MAX_PROCESSOR_TIME),
+    "files below `[files] unsearched` that a scan lists": MAX_UNSEARCHED_FILES,
     "kept files whose sizes `files unused` adds up": MAX_MEASURED,
 }
 """The numbers of each row, by its first cell."""

@@ -7,7 +7,11 @@ from fnmatch import fnmatchcase
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.files.paths import add_aliases
+from agent.files.references.match.entries import Entries
 from agent.files.references.match.path_patterns import PathPatterns
+from agent.files.references.match.patterns import find_fitting
+from agent.files.references.match.store_index import StoreIndex
 
 PATTERNS = st.text("ab/*", max_size=12).filter(lambda pattern: pattern.strip("*"))
 
@@ -25,3 +29,11 @@ def test_a_path_is_compared_with_few_of_many_similar_patterns() -> None:
         path = form.format(4711).replace("*", "9")
         assert index.find(path)
         assert len(list(index._candidates(path))) < 100
+
+
+@given(st.lists(st.sampled_from([*"abcfglmn", "*", "*", "*f", "l*"]), min_size=1, max_size=5).map("/".join))
+def test_a_pattern_matches_the_files_of_which_it_matches_any_path_through_links(pattern: str) -> None:
+    files = ["a/f", "a/b/f", "a/b/g", "c/f", "g"]
+    links = {"a": ["l", "n/l", "n/m"], "a/b": ["m"], "c": ["a/b/l"]}
+    found = find_fitting([pattern], Entries(StoreIndex(files, links), files)).get(pattern, set())
+    assert found == {file for file in files for path in add_aliases([file], links) if fnmatchcase(path, pattern)}

@@ -79,8 +79,8 @@ def _explain(err: BudgetExceeded) -> Message:
         )
     return Message(
         "cannot tell which files are needed: the search takes more than {}, most of it for {}. To keep that without "
-        "searching it, add it to [files] unsearched. Files that only its texts name then become unused, unless "
-        "[files] keep protects them. Then run: {}",
+        "searching it, add it to [files] unsearched; if it is there already, add its boot files too. Files that only "
+        "its texts name then become unused, unless [files] keep protects them. Then run: {}",
         err.limit,
         escape_non_utf8(err.path),
         systemctl("reload", "clusterware-head-agent"),

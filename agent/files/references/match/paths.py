@@ -102,9 +102,11 @@ class PathRule:
 
     def _match(self, word: Word, path: str, candidate: _Candidate, *, may_be_certain: bool) -> Match | None:
         paths = self._index.look_up(candidate.path)
+        if not paths:
+            return None
         is_path = "/" in word.text or word.host is not None
         is_directory = any(found in self._index.subdirectories for found in paths)
-        if not paths or (is_directory and not is_path and not word.may_be_directory):
+        if is_directory and not is_path and not word.may_be_directory:
             return None
         is_certain = may_be_certain and (candidate.is_certain_directory if is_directory else candidate.is_certain_file)
         return Match(

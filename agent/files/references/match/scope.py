@@ -13,7 +13,7 @@ MAX_SMALL_TREE = 1000
 """Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
 PACKAGES = (".rpm", ".drpm", ".deb", ".udeb", ".ddeb", ".apk", ".whl", ".conda", ".spack", ".gz", ".xz", ".zst", ".bz2")
 """The files of a mirror. They are not text, so a search need not look at each."""
-SYSTEM_DIRECTORIES = ("usr", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
+SYSTEM_DIRECTORIES = ("usr", "etc", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
 """Where a root file system has the files of its packages."""
 _SITE_DIRECTORIES = ("usr/local", "var/lib/tftpboot")
 _LIBRARY_DIRECTORIES = ("site-packages", "dist-packages", "node_modules")

@@ -1,0 +1,93 @@
+"""Which texts of a root file system, of a mirror and of `[files] unsearched` are read."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES, ScanFilter
+from tests.files.small_store import BINARY, URL, make_site
+
+SCRIPT = f"curl {URL}/driver.bin".encode()
+
+
+async def is_read(setup, path):
+    setup.store.put(path, SCRIPT)
+    setup.store.put("driver.bin", BINARY)
+    unused = await setup.unused()
+    assert path not in unused
+    return "driver.bin" not in unused
+
+
+@pytest.mark.parametrize(
+    ("word", "path", "expected"),
+    [
+        ("", "usr/bin/gpu.sh", False),
+        ("PATH=/usr/bin", "usr/bin/gpu.sh", False),
+        ("cp a /etc/", "etc/gpu.sh", False),
+        ("gpu.sh $name.sh", "usr/bin/gpu.sh", False),
+        ("$name.py", "opt/conda/site-packages/gpu.py", False),
+        (f"{URL}/node/usr/share/site/$name.sh", "usr/bin/gpu.sh", False),
+        (f"{URL}/node/usr/share/site/$name.sh", "usr/share/site/gpu.sh", True),
+        (f"{URL}/node/usr/share/site/", "usr/share/site/gpu.sh", True),
+        ("http://head1/tools/gpu.sh", "usr/share/site/gpu.sh", True),
+        ("/bin/gpu.sh", "usr/bin/gpu.sh", True),
+        ("/etc/rc.local", "etc/rc.local", True),
+        ("/usr/local/bin/$name.sh", "usr/local/bin/gpu.sh", True),
+        ("gpu.sh", "opt/site/gpu.sh", True),
+        ("", "usr/share/site/gpu.ks", True),
+    ],
+)
+async def test_a_text_in_a_root_file_system(word, path, expected):
+    libraries = [f"node/usr/lib/{number}.so" for number in range(MAX_SMALL_TREE)]
+    setup = make_site(f"root=nfs:head1:/store/node\n{word}", "node/usr/bin/true", *libraries)
+    setup.store.symlinks = {"node/bin": "node/usr/bin"}
+    assert await is_read(setup, f"node/{path}") == expected
+
+
+async def test_an_overlay_is_no_root_file_system():
+    assert await is_read(make_site(f"{URL}/overlay/", "overlay/usr/lib/a.so"), "overlay/usr/bin/gpu.sh")
+
+
+@pytest.mark.parametrize("index", ["linux-64/repodata.json", "build_cache/index.json", "build_cache/a.spec.json.sig"])
+async def test_the_index_of_a_mirror_is_read_only_by_its_path(index):
+    assert not await is_read(make_site(f"{URL}/mirror/ {URL}/mirror/{index.split('/')[0]}/"), f"mirror/{index}")
+    assert await is_read(make_site(f"{URL}/mirror/{index}"), f"mirror/{index}")
+
+
+@pytest.mark.parametrize(
+    ("key", "word", "path", "expected", "shown"),
+    [
+        ("big", "text", "big/a.sh", False, ["big/"]),
+        ("big", f"{URL}/big/ {URL}/big/$name.sh # {URL}/big/a.sh", "big/a.sh", False, ["big/"]),
+        ("/store/big/", f"{URL}/big/deep/a.sh", "big/deep/a.sh", True, ["big/"]),
+        ("big", "text", "big/deep/a.ks", True, ["big/"]),
+        ("big/a.ks", f"{URL}/big/a.ks", "big/a.ks", False, ["big/a.ks"]),
+        ("big, big/*.ks", f"{URL}/big/deep/a.ks", "big/deep/a.ks", False, ["big/", "big/deep/a.ks"]),
+    ],
+)
+async def test_a_text_that_the_key_matches(key, word, path, expected, shown):
+    setup = make_site(word)
+    setup.set(unsearched=(key,))
+    assert await is_read(setup, path) == expected
+    assert (await setup.service.find_unused()).meta["unsearched"] == shown
+    removal = await setup.service.remove({path}, overrule=True, force=True)
+    assert (removal.removed, removal.meta["unsearched"]) == ([], shown)
+
+
+def test_a_scan_lists_a_bounded_number_of_unsearched_files():
+    scan = ScanFilter(KeepPatterns(["big"], []))
+    many = ["big/a"] * MAX_UNSEARCHED_FILES
+    assert scan.select("big", many) == many
+    assert scan.select("big/deep", ["big/deep/a.rpm", "big/deep/a.ks"]) == ["big/deep/a.ks"]
+    assert scan.select("other", ["other/a.rpm"]) == ["other/a.rpm"]
+    assert scan.incomplete == {"big/deep"}
+
+
+@pytest.mark.parametrize("pattern", ["hosts/n7", "n[7]", "hosts/?7/*.img", "hosts/*"])
+async def test_keep_matches_through_any_of_many_links(pattern):
+    setup = make_site("text", "shared/a.img", "b.img")
+    setup.store.symlinks = {f"hosts/n{number}": "shared" for number in range(20)}
+    setup.set(keep=(pattern,))
+    assert await setup.unused() == ["b.img"]
