@@ -8,6 +8,8 @@ from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES, ScanFilter
 from tests.files.small_store import BINARY, URL, make_site
+from tests.support.agents.local_head import LocalHead
+from tests.support.machine.store_files import put
 
 SCRIPT = f"curl {URL}/driver.bin".encode()
 
@@ -91,3 +93,21 @@ async def test_keep_matches_through_any_of_many_links(pattern):
     setup.store.symlinks = {f"hosts/n{number}": "shared" for number in range(20)}
     setup.set(keep=(pattern,))
     assert await setup.unused() == ["b.img"]
+
+
+async def test_the_key_also_holds_for_texts_that_no_scan_lists(tmp_path):
+    head = LocalHead(tmp_path)
+    head.set("files", min_age=0.0)
+    for name, directory in (("one", tmp_path / "nfs"), ("two", tmp_path / "nfs"), ("three", head.store / ".ks")):
+        put(head.store, f"{name}.iso")
+        put(directory, f"{name}.ks", f"curl {URL}/{name}.iso")
+    (head.store / "out").symlink_to(tmp_path / "nfs")
+    (head.store / "link.ks").symlink_to(tmp_path / "nfs/two.ks")
+    cases = {"out/one.ks": {"one.iso"}, "link.ks": {"two.iso"}, ".ks/three.ks": {"three.iso"}, "out/": set()}
+    async with head.built(), head.serving(tasks=[]):
+        cmdline = f"a={URL}/out/one.ks b={URL}/link.ks c={URL}/.ks/three.ks"
+        await head.data("POST", "/bootconfigs", {"name": "node", "cmdline": cmdline})
+        for pattern, unused in cases.items():
+            head.set("files", unsearched=(pattern,))
+            assert await head.unused() == unused
+            assert (await head.answer("GET", "/head/files/unused"))["meta"]["unsearched"] == [pattern]

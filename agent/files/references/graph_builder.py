@@ -87,13 +87,13 @@ class GraphBuilder:
         outward = set(inputs.scan.symlinks).difference(*inputs.links.by_target.values())
         index = await asyncio.to_thread(_make_index, inputs, roots, outward)
         unsearched = await asyncio.to_thread(find_unsearched, index, inputs.unsearched) if inputs.unsearched else {}
-        self._scope = await asyncio.to_thread(Scope, index, unsearched)
+        self._scope = await asyncio.to_thread(Scope, index, unsearched, inputs.unsearched)
         reader = TextReader(self._store, self._cache)
         unscanned = outward.union(inputs.incomplete, (directory.filename for directory in inputs.scan.skipped))
         walk = await self._start(reader, index, inputs.hosts, unscanned)
         graph = walk.graph
         graph.roots |= roots
-        graph.unsearched = unsearched
+        graph.unsearched = self._scope.unsearched
         await walk.follow(list(roots), Strength.CERTAIN)
         kept = await asyncio.to_thread(_list_protected, index, inputs.keep, unsearched)
         await self._follow_text_roots(walk, kept)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from enum import Enum, auto
 
 from agent.files.references.match.edge import Match
+from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.store_index import StoreIndex, iter_parents, join, parent_of
 
 MAX_SMALL_TREE = 1000
@@ -46,10 +47,16 @@ def is_boot_file(path: str) -> bool:
 
 
 class Scope:
-    """The zones of a store. `unsearched` are the directories and the files that `[files] unsearched` names."""
+    """The zones of a store. `unsearched` are the directories and the files that `[files] unsearched` names.
 
-    def __init__(self, index: StoreIndex, unsearched: Collection[str] = ()) -> None:
-        self.unsearched = frozenset(unsearched)
+    Its `patterns` add those that no scan lists, such as the texts behind a link out of the store, as a walk meets them.
+    """
+
+    def __init__(
+        self, index: StoreIndex, unsearched: Collection[str] = (), patterns: KeepPatterns | None = None
+    ) -> None:
+        self.unsearched = set(unsearched)
+        self._patterns = patterns
         self._roots = set(_find_root_file_systems(index))
         self._borders: dict[str, Zone] = {"": Zone.OPEN}
         """The directories at which a zone begins."""
@@ -68,6 +75,9 @@ class Scope:
         """Return the zone of the files in a directory."""
         if directory not in self._zones:
             above = (directory, *iter_parents(directory))
+            if self._patterns and self.unsearched.isdisjoint(above):
+                matched = [path for path in above if path and self._patterns.match([path])]
+                self.unsearched.update(matched[-1:])
             nearest = next(self._borders[path] for path in above if path in self._borders)
             self._zones[directory] = nearest if self.unsearched.isdisjoint(above) else Zone.UNSEARCHED
         return self._zones[directory]
@@ -76,9 +86,12 @@ class Scope:
         """Return whether a file is read because `match` names it, or a directory above it."""
         if path.endswith(PACKAGES) or path in self.unsearched:
             return False
+        if self._patterns and self._patterns.match_file(path):
+            self.unsearched.add(path)
+            return False
+        zone = self.zone_of(parent_of(path))
         if is_boot_file(path):
             return True
-        zone = self.zone_of(parent_of(path))
         if zone is Zone.UNSEARCHED:
             return match.is_certain and path in match.paths
         if zone is Zone.SYSTEM:
