@@ -111,3 +111,8 @@ async def test_the_key_also_holds_for_texts_that_no_scan_lists(tmp_path):
             head.set("files", unsearched=(pattern,))
             assert await head.unused() == unused
             assert (await head.answer("GET", "/head/files/unused"))["meta"]["unsearched"] == [pattern]
+
+
+@pytest.mark.parametrize("word", ["/alias/my setup.sh", "alias/my setup.sh", "my setup.sh"])
+async def test_a_quoted_name_with_a_space_may_be_in_any_directory(word):
+    assert await is_read(make_site(f'sh "{word}"'), "scripts/my setup.sh")

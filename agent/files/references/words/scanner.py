@@ -264,7 +264,7 @@ def _iter_written_words(code: str) -> Iterator[Word]:
     for directory in _DIRECTORY_OPTION.findall(code):
         yield Word(directory, may_be_certain=True, host="", may_be_anywhere=True)
     for _, name in _QUOTED_NAME.findall(code):
-        yield Word(_normalize(name), may_be_certain=True)
+        yield Word(_normalize(name), may_be_certain=True, may_be_anywhere=True)
     for authority, written in dict.fromkeys(token.groups() for token in _TOKEN.finditer(code)):
         pattern = _VARIABLE.sub("*", written)
         if "*" not in pattern:
