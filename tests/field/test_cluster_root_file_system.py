@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import random
+import time
 from pathlib import Path
+from string import ascii_lowercase
 
 import pytest
 
 from tests.field.test_files import UNUSED, create, kept, place, unused, write
 from tests.support.heads.cluster import Cluster
-from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.heads.watching import watching
 
 pytestmark = [pytest.mark.release, pytest.mark.fetched("debian-13")]
 
@@ -67,4 +71,35 @@ def test_each_head_lists_and_removes_only_its_unused_files(site):
         assert list_store(head) == before - JUNK
 
     site.settled()
+    assert [head.show(UNIT, "MainPID") for head in site.heads] == processes
+
+
+@pytest.mark.rare
+@pytest.mark.timeout(1200)
+def test_no_head_is_down_while_one_exceeds_the_budget_of_its_search(site):
+    """Each of thousands of patterns matches another thousand files."""
+    exporter = site.heads[0]
+    processes = [head.show(UNIT, "MainPID") for head in site.heads]
+    dice = random.Random(1)
+    dumps = exporter.path(place(exporter, "dumps"))
+    dumps.mkdir()
+    for _ in range(1800):
+        (dumps / f"{''.join(dice.choices(ascii_lowercase, k=100))}.gz").touch()
+    patterns = (f"cat *{'*'.join(dice.choices(ascii_lowercase, k=3))}*.gz\n" for _ in range(11_000))
+    write(exporter, "kickstarts/node.ks")
+    exporter.path(place(exporter, "kickstarts/node.ks")).write_text("".join(patterns))
+    write(exporter, "old.iso")
+    create(exporter, "/bootconfigs", {"name": "node", "cmdline": "inst.ks=http://head/kickstarts/node.ks"})
+
+    since = time.monotonic()
+    with watching(site.heads) as seen:
+        refusal = exporter.run("curl", "--unix-socket", SOCKET, f"http://head{UNUSED}", timeout=1000)
+        assert "most of it for dumps." in refusal.stdout
+        assert "most of it for dumps." in exporter.run("cw-headctl", "status", check=False).stdout
+        assert not seen.said(["down"], since)
+
+    exporter.configure(f"[files]\nroot = {exporter.store}\nmin_age = 1s\nunsearched = dumps\n")
+    exporter.systemctl("reload", UNIT)
+    wait_for(lambda: exporter.api("GET", UNUSED).status == 200, "the key to take effect")
+    assert unused(exporter).keys() == {"old.iso"}
     assert [head.show(UNIT, "MainPID") for head in site.heads] == processes

@@ -62,7 +62,9 @@ class SearchGuard:
             except BudgetExceeded as err:
                 reason = _explain(err)
             # Outside of the handler, whose traceback holds all the memory of the search.
-            backoff = min(2 * last.backoff, MAX_BACKOFF) if last else FIRST_BACKOFF
+            backoff = FIRST_BACKOFF
+            if last and self._clock.monotonic() < last.until + FIRST_BACKOFF:  # The retry has failed too.
+                backoff = min(2 * last.backoff, MAX_BACKOFF)
             self._failure = _Failure(reason, settings, backoff, self._clock.monotonic() + backoff)
             self._release()
             await asyncio.to_thread(gc.collect)
