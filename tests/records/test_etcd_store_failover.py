@@ -13,12 +13,13 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
+from agent.records.etcd.messages import RangeResponse, range_request
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.etcd.members import Etcd, EtcdMember, etcd
 from tests.support.machine.disks import DISKS
-from tests.support.waiting import wait_for
+from tests.support.waiting import eventually, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -196,3 +197,28 @@ async def test_check_reports_a_dead_member(three: Etcd) -> None:
         assert await store.check_integrity() == []
         other.kill()
         assert await store.check_integrity() == [f"member {other.name} does not answer"]
+
+
+async def test_polling_without_a_leader_leaves_no_request_waiting_in_etcd(three: Etcd) -> None:
+    """etcd logs a warning for each request that its client has given up."""
+    own, *others = three.members
+    client = three.client([own.url])
+
+    async def poll():
+        try:
+            await client.call("kv/range", range_request(b"a"), RangeResponse, deadline=0)
+        except Unavailable as err:
+            return err.reason
+        return ""
+
+    try:
+        for member in others:
+            member.freeze()
+        await eventually(poll, lambda reason: "no leader" in reason)
+        assert not (await client.range(b"a", serializable=True)).kvs
+        assert len(await client.members()) == 3
+        for member in others:
+            member.thaw()
+        await eventually(poll, lambda reason: not reason)
+    finally:
+        await client.close()

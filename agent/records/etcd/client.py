@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from io import BytesIO
 from typing import Any, TypeVar
 
@@ -57,6 +57,8 @@ PAGE_TIMEOUT = 10.0
 """Seconds for one page. All records together have about 16 MiB (`agent.records.change_checks`)."""
 _STREAMED_BODY_SIZE = 2**18
 """Bytes above which aiohttp gets the body as a file, because it sends a file in pieces."""
+_REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
+"""clientv3's WithRequireLeader: a member without a leader refuses at once. etcd logs each request that times out."""
 
 A = TypeVar("A", bound=EtcdResponse)
 
@@ -90,6 +92,8 @@ class EtcdClient:
         self._session: aiohttp.ClientSession | None = None
         self._denials: dict[str, tuple[float, str]] = {}
         """Time and reason of each URL's last denial."""
+        self._is_waiting_for_leader = False
+        """The last call that needs a leader has failed. Before that, an attempt waits for a short election."""
 
     async def close(self) -> None:
         """Close the connections."""
@@ -118,6 +122,7 @@ class EtcdClient:
                 return await self.call_member(self.endpoints.best, path, body, kind, seconds=attempt)
             except RetryElsewhere as err:
                 if not await self.wait_to_retry(ends):
+                    self._is_waiting_for_leader |= _is_read_through_leader(path, body)
                     raise NoQuorum(no_quorum_reason(err.message)) from err
 
     async def wait_to_retry(self, ends: float) -> bool:
@@ -163,13 +168,16 @@ class EtcdClient:
     ) -> A:
         """Ask the member at `url` once. Raises RetryElsewhere if it fails, other errors if etcd refuses."""
         data = msgspec.json.encode(body)
+        is_probe = self._is_waiting_for_leader and _is_read_through_leader(path, body)
         with self._report_failure(url):
             async with (
                 asyncio.timeout(seconds + len(data) / MIN_BYTES_PER_SECOND),
-                self._post(url, path, data) as response,
+                self._post(url, path, data, _REQUIRE_LEADER if is_probe else None) as response,
             ):
                 answer = msgspec.json.decode(await response.read(), type=kind, strict=False)
             self.check_cluster(url, answer.header)
+        if is_probe:
+            self._is_waiting_for_leader = False
         if kind is not StatusResponse:  # A member whose disk hangs answers this too.
             self.endpoints.mark_healthy(url)
         return answer
@@ -236,13 +244,17 @@ class EtcdClient:
             yield response.content.iter_any()
 
     @contextlib.asynccontextmanager
-    async def _post(self, url: str, path: str, data: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _post(
+        self, url: str, path: str, data: bytes, headers: Mapping[str, str] | None = None
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
         denied_at, reason = self._denials.get(url, (-DENIAL_TTL, ""))
         if self.clock.monotonic() - denied_at < DENIAL_TTL:
             raise RequestDenied(reason, sent=False)
         content = BytesIO(data) if len(data) > _STREAMED_BODY_SIZE else data
         options = self.tls_options(url)
-        async with self.session.post(f"{url}/v3/{path}", data=content, allow_redirects=False, **options) as response:
+        async with self.session.post(
+            f"{url}/v3/{path}", data=content, headers=headers, allow_redirects=False, **options
+        ) as response:
             if response.status != 200:
                 error = error_from_response(response.status, await response.read())
                 if isinstance(error, RequestDenied):
@@ -298,6 +310,10 @@ class EtcdClient:
                 auto_decompress=False,
             )
         return self._session
+
+
+def _is_read_through_leader(path: str, body: RequestBody) -> bool:
+    return path == "maintenance/alarm" or (path == "kv/range" and not body.get("serializable"))
 
 
 def no_quorum_reason(reason: Text) -> Message:
