@@ -12,6 +12,7 @@ _FIX_FIRST = {
     "names": "make the names of the other heads resolve",
     "clock": "correct the clock",
     "certificates": "fix the certificate of this head",
+    "address": "restore the address of this head",
 }
 """What to do first if one of these checks fails. The fault can cut this head off from heads that run."""
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")

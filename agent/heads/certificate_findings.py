@@ -15,9 +15,10 @@ from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
 from agent.doctor.wire import CertificateLine
 from agent.heads.service import HeadService
-from agent.records.record_store import RecordStore
+from agent.records.record_store import ETCD, RecordStore
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity, select_address
+from agent.tls.identity_files import advise_address
 from agent.tls.site_certificate import SiteCertificate
 
 DAY = 86400.0
@@ -41,6 +42,7 @@ def certificate_checks(
             check_certificate(THIS_HEAD, own.expires_at, now),
             *check_site_certificate(site.problem, site.expires_at, now),
             *check_address(own.address, own.addresses, expiring_addresses()),
+            *check_former_address(own, has_quorum=store.has_quorum or store.backend != ETCD),
         ]
         if not store.has_quorum and not heads.problem:
             with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
@@ -84,6 +86,25 @@ def check_address(address: str | None, addresses: Sequence[str], expiring: Colle
         ctl("setup", root=True),
     )
     return [warning("address", THIS_HEAD, detail, todo, cause="address-expires", items=[address])]
+
+
+def check_former_address(own: HeadIdentity, *, has_quorum: bool) -> list[Finding]:
+    """Report a lost address that cuts this head off, and one that has returned after the head moved away from it.
+
+    After a deliberate change, the head has a quorum, and the former address stays away.
+    """
+    if (lost := own.lost_address) and not has_quorum:
+        detail = f"it has lost its address {lost}, at which the other heads reach it"
+        todo = Message(
+            'check its interfaces with `{}`. If all heads have new addresses, see "Change the addresses" in the manual',
+            command("ip", "address"),
+        )
+        return [failed("address", THIS_HEAD, detail, todo, cause="address-lost", items=[lost])]
+    if returned := own.returned_address:
+        detail = f"it moved to {own.address} while its address {returned} was missing, and has that again"
+        todo = Message("to go back, {}. To stay, set {} there", advise_address(returned), str(own.address))
+        return [warning("address", THIS_HEAD, detail, todo, cause="address-moved", items=[returned])]
+    return []
 
 
 def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) -> list[Finding]:

@@ -83,6 +83,7 @@ MESSAGE_IDS = {
     "Former records not removed from etcd": "afadc055442a552a9b57c55d4c57fd8b",
     "Head CA created": "5622ba72241855fb8321084c85adc3a0",
     "Head CA rotated": "5abe2fa29b4d492ab1ac58fe94d5aaf9",
+    "Head address changed": "30d9826ae9a44d46b14d353e39119c38",
     "Head certificate issued": "201663a391235721b37cb79bb39445d0",
     "Head changed": "c103dbe39f695567b729cae0c823fd48",
     "Head has a newer protocol": "fd07a1ebc6255eaf858f3e63e48677d9",

@@ -63,6 +63,8 @@ class CertificateRenewer:
                 with contextlib.suppress(Unavailable):  # The disk is full.
                     await self._disks.state.run(self._files.save_reached_address, address)
                     saved = address
+                    if self.identity.lost_address:
+                        self._addresses_changed.set()
             return Pause(seconds_until_next(self._clock.now().timestamp(), ADDRESS_INTERVAL))
 
         await self._loops.run_unwatched("addresses", ADDRESS_INTERVAL, compare, delay=ADDRESS_INTERVAL)

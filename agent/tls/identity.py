@@ -37,6 +37,10 @@ class HeadIdentity:
     """The URL of this agent for other heads. None if it listens only on loopback addresses."""
     expires_at: datetime
     """When the certificate expires."""
+    lost_address: str | None = None
+    """The address at which another head last reached this one, if the machine lacks it."""
+    returned_address: str | None = None
+    """An address that this head gave up because it was lost, and that it could use again."""
 
 
 def select_address(

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec import Struct
 
+from agent.base.advice import Message, ctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
@@ -72,6 +73,8 @@ class IdentityFiles:
         self._head_file = directory / HEAD_CERTIFICATE_FILE
         self._uid = uid
         self._head_addresses = head_addresses
+        self._abandoned_address: str | None = None
+        """The lost address from which this head has moved since the agent started."""
 
     def load_or_issue(self, now: datetime) -> HeadIdentity:
         """Return this head's identity. Creates or renews the files if necessary.
@@ -79,7 +82,8 @@ class IdentityFiles:
         Raises Unavailable if the files are damaged, belong to another head, or cannot be read or written. Blocks.
         """
         ca, head, reachable = self._load_or_make_ca(), read_key_file(self._head_file), self._head_addresses()
-        former = self._former_addresses(head)
+        reached = self._read_reached_address()
+        former = [address for address in (reached, _first_address(head)) if address]
         main = select_address(reachable.addresses, reachable.allowed_addresses, former, reachable.expiring_addresses)
         addresses = tuple(sorted(reachable.addresses, key=lambda address: address != main))
         subject = CertificateSubject(self._uid, (f"{self._uid}.{INTERNAL_DOMAIN}", *reachable.dns_names), addresses)
@@ -92,6 +96,8 @@ class IdentityFiles:
         if saved_uid(self._directory) != self._uid:
             with contextlib.suppress(Unavailable):  # The disk is full.
                 write_atomically(self._directory / UID_FILE, f"{self._uid}\n".encode())
+        allowed = addresses if reachable.allowed_addresses is None else reachable.allowed_addresses
+        abandoned = self._abandoned_address
         return HeadIdentity(
             uid=self._uid,
             ca_pem=ca.certificate_pem,
@@ -102,17 +108,25 @@ class IdentityFiles:
             address=main,
             url=reachable.url or (agent_url(reachable.listen_addresses, (main,)) if main else None),
             expires_at=head.certificate.not_valid_after_utc,
+            lost_address=None if reached in addresses else reached,
+            returned_address=abandoned if abandoned != main and abandoned in set(allowed) & set(addresses) else None,
         )
 
     def save_reached_address(self, address: str) -> None:
         """Remember that another head has reached this one at this address. Raises Unavailable. Blocks."""
+        before = self._read_reached_address()
         write_atomically(self._directory / _REACHED_ADDRESS_FILE, f"{address}\n".encode())
+        # A new address and a card that comes up late look the same here, so the head moves and tells the way back.
+        if before and before != address and before not in self._head_addresses().addresses:
+            self._abandoned_address = before
+            todo = Message("if that is a mistake, bring {} up, then {}", before, advise_address(before))
+            log.warning("Head address changed", before=before, address=address, todo=str(todo))
 
-    def _former_addresses(self, head: CertificateAndKey | None) -> list[str]:
-        former = alternative_names(head.certificate).get_values_for_type(x509.IPAddress)[:1] if head else []
-        with contextlib.suppress(OSError, ValueError):
-            former.insert(0, ipaddress.ip_address((self._directory / _REACHED_ADDRESS_FILE).read_text("ascii").strip()))
-        return [str(address) for address in former]
+    def _read_reached_address(self) -> str | None:
+        try:
+            return str(ipaddress.ip_address((self._directory / _REACHED_ADDRESS_FILE).read_text("ascii").strip()))
+        except (OSError, ValueError):
+            return None
 
     def _load_or_make_ca(self) -> CertificateAndKey:
         ca = read_key_file(self._directory / CA_KEY_FILE)
@@ -155,6 +169,16 @@ class IdentityFiles:
         write_atomically(self._head_file, head.pem())
         log.info("Head certificate issued", reason=reason, until=head.certificate.not_valid_after_utc.isoformat())
         return head
+
+
+def advise_address(address: str) -> Message:
+    """Return how to make a head use one of its addresses."""
+    return Message("set {} in [heads] network, and run `{}`", address, ctl("setup", root=True))
+
+
+def _first_address(head: CertificateAndKey | None) -> str | None:
+    addresses = alternative_names(head.certificate).get_values_for_type(x509.IPAddress) if head else []
+    return str(addresses[0]) if addresses else None
 
 
 def _reissue_reason(

@@ -1,0 +1,63 @@
+"""A head tells when it has lost the address at which the others reach it, and when it has moved."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.cluster.findings import check_database
+from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.heads.certificate_findings import check_former_address
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from tests.cluster.test_database_findings import NO_QUORUM
+from tests.support.logs import log_lines
+
+CLUSTER = "192.0.2.1"
+OTHER = "198.51.100.1"
+
+
+class Machine:
+    def __init__(self, directory):
+        self.files = IdentityFiles(directory, "a" * 32, lambda: self.addresses)
+
+    def check(self, *addresses, allowed=None, has_quorum=True):
+        self.addresses = HeadAddresses(("head1",), addresses, ("[::]:52390",), allowed_addresses=allowed)
+        return check_former_address(self.files.load_or_issue(datetime.now(UTC)), has_quorum=has_quorum)
+
+    def reach(self, address):
+        with log_lines() as lines:
+            self.files.save_reached_address(address)
+        return [(line["log_level"], line["before"], line["address"]) for line in lines]
+
+
+@pytest.fixture
+def machine(tmp_path):
+    machine = Machine(tmp_path)
+    assert not machine.check(CLUSTER, OTHER, has_quorum=False)
+    assert not machine.reach(CLUSTER)
+    return machine
+
+
+def test_a_move_is_a_warning_and_a_finding_only_if_the_address_returns(machine):
+    assert not machine.check(OTHER)
+    assert machine.reach(OTHER) == [("warning", CLUSTER, OTHER)]
+    assert not machine.check(OTHER, has_quorum=False)
+    (finding,) = machine.check(CLUSTER, OTHER)
+    assert f"set {CLUSTER} in [heads] network" in finding.todo
+    for chosen in (CLUSTER, OTHER):
+        assert not machine.check(CLUSTER, OTHER, allowed=(chosen,))
+
+
+def test_a_move_by_the_configuration_is_neither(machine):
+    assert not machine.check(CLUSTER, OTHER, allowed=(OTHER,))
+    assert not machine.reach(OTHER)
+    assert not machine.check(CLUSTER, OTHER)
+
+
+@pytest.mark.parametrize("left", [(), (OTHER,)])
+def test_without_a_quorum_the_lost_address_comes_before_a_recovery(machine, left):
+    database, address = merge_quorum_findings([*check_database(NO_QUORUM), *machine.check(*left, has_quorum=False)])
+    assert database.todo.startswith("first restore the address")
+    assert CLUSTER in address.detail
+    assert not machine.check(CLUSTER, OTHER, has_quorum=False)
