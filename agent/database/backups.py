@@ -15,6 +15,7 @@ from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
+from agent.base.exclusion import Claim, Exclusion
 from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
@@ -55,25 +56,20 @@ class BackupManager:
         self._live = live
         self._clock = clock
         self._on_restore = on_restore
-        self._current_work: str | None = None
+        self._exclusion = Exclusion()
         self._daily_lock = asyncio.Lock()
 
     @asynccontextmanager
-    async def exclusive(self, work: str) -> AsyncIterator[None]:
+    async def exclusive(self, work: str, reason: str | None = None) -> AsyncIterator[Claim]:
         """Do `work`, such as "restore a backup", in the block. Raises Conflict (`busy`) during other such work.
 
         Nobody can foresee the daily backup, so `work` waits for it. Raises DiskHangs if that would never end.
+        `reason` is that of `Exclusion.claim`. Work that ends with a restart of the agent keeps the claim.
         """
-        if self._current_work is not None:
-            reason = f"cannot {work}: another request, to {self._current_work}, is running. Try again when it has ended"
-            raise Conflict(reason, code="busy")
-        self._current_work = work
-        try:
+        with self._exclusion.claim(work, reason) as claim:
             async with self._disks.backup.unless_hanging(), self._daily_lock:
-                pass  # No other daily backup begins while `_current_work` is set.
-            yield
-        finally:
-            self._current_work = None
+                pass  # No other daily backup begins during the claim.
+            yield claim
 
     async def list_backups(self) -> list[Backup]:
         """Return all backups, the newest first. Raises Unavailable if the directory cannot be read."""
@@ -95,7 +91,7 @@ class BackupManager:
         if self._store.problem is not None or not is_due(await self.list_backups(), self._clock.now()):
             return
         async with self._daily_lock:
-            if self._current_work is None:  # Otherwise the next call tries again.
+            if not self._exclusion.is_claimed:  # Otherwise the next call tries again.
                 await self.write(_MIN_FREE_SHARE, keep=False)
 
     async def write(self, free_share: float = 0.0, *, keep: bool = True, removable: Set[str] = frozenset()) -> Backup:

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import timedelta
 from functools import partial
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from agent.base import advice
 from agent.base.advice import Message, Text, ctl, moment
@@ -83,6 +84,7 @@ class HeadService:
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
         self._firewall = firewall
+        self._eviction_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._tokens = TokenStore(store, registry, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed, implied=lambda *_: ())
 
@@ -214,6 +216,11 @@ class HeadService:
                 ),
                 code="self",
             )
+        # The record stays until the member is removed, so a second request would report the same eviction as its own.
+        async with self._eviction_locks.setdefault(uid, asyncio.Lock()):
+            return await self._remove(uid, expect, only_down=only_down)
+
+    async def _remove(self, uid: str, expect: int | None, *, only_down: bool) -> Record:
         check_quorum(self._store.staleness)
 
         async def attempt() -> tuple[Record, bool]:

@@ -18,6 +18,7 @@ from msgspec import Struct
 from agent.base.advice import Message, ctl
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.exclusion import Claim, Exclusion
 from agent.base.formatting import rfc3339
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore
@@ -45,18 +46,16 @@ class LockRecord(Struct, frozen=True):
     beat: int = 0
 
 
-def takeover_reason(
-    lock: LockRecord, *, self_uid: str, run: str, is_held: bool, is_gone: bool, idle: float
-) -> str | None:
+def takeover_reason(lock: LockRecord, *, self_uid: str, run: str, is_gone: bool, idle: float) -> str | None:
     """Return why this head may take the lock over, or None.
 
-    `is_held`: work in this agent holds it. `is_gone`: its holder is down or not in the cluster. `idle`: seconds since
+    No other work in this agent holds it. `is_gone`: its holder is down or not in the cluster. `idle`: seconds since
     this head saw the last renewal.
     """
     if lock.holder == self_uid:
         if lock.run != run:
             return "an earlier run of this head's agent has left it"
-        return None if is_held else "this agent could not release it"
+        return "this agent could not release it"
     if is_gone:
         return "the head that holds it is down, or no longer in the cluster"
     if idle >= LOCK_TTL:
@@ -67,7 +66,17 @@ def takeover_reason(
 class RenewableLock:
     """The lock while its holder works."""
 
-    def __init__(self, store: RecordStore, record: LockRecord, token: int = 0, *, frees_space: bool = False) -> None:
+    def __init__(
+        self,
+        store: RecordStore,
+        record: LockRecord,
+        token: int = 0,
+        claim: Claim | None = None,
+        *,
+        frees_space: bool = False,
+    ) -> None:
+        self.claim = claim
+        """Excludes the other work of this agent. None on a single head."""
         self.fencing_token = token
         """The revision of the lock's record. 0 if there is no record: on a single head, or in a full database."""
         self._store = store
@@ -128,7 +137,7 @@ class MaintenanceLock:
         self._clock = clock
         self._is_gone = is_gone
         self._run_id = uuid4().hex
-        self._is_held = False
+        self._exclusion = Exclusion()
         self._last_seen = (0, 0.0)
         """The last revision of another head's lock, and when this head first saw it, in monotonic seconds."""
 
@@ -146,11 +155,12 @@ class MaintenanceLock:
         try:
             yield lock
         finally:
-            if lock.fencing_token:
-                try:
+            try:
+                if lock.fencing_token:
                     await _release_with_retries(lock)
-                finally:
-                    self._is_held = False
+            finally:
+                if lock.claim is not None:
+                    lock.claim.release()
 
     async def acquire(self, work: str, *, frees_space: bool = False) -> RenewableLock:
         """Take the lock for `work`, such as "clean the database". Raises Conflict (`busy`) or Unavailable."""
@@ -158,21 +168,28 @@ class MaintenanceLock:
         lock = LockRecord(work, self._self_uid, self._run_id, rfc3339(self._clock.now()))
         if self._store.backend == "sqlite":
             return RenewableLock(self._store, lock)
+        # The record cannot tell two requests of one agent apart: the second would take it for a leftover.
+        with self._exclusion.claim(work, *_describe_holder(lock)) as claim:
+            token = await self._write_record(lock, frees_space=frees_space)
+            claim.keep()
+        return RenewableLock(self._store, lock, token, claim, frees_space=frees_space)
+
+    async def _write_record(self, lock: LockRecord, *, frees_space: bool) -> int:
+        """Write the lock's record, and return the fencing token."""
+        work = lock.work
         for _ in range(_ATTEMPTS):
             record = await self._store.get(Kind.LOCK, MAINTENANCE_LOCK)
             if record is not None:
                 self._check_takeover(record, work)
             try:
-                token = await self._store.commit(_put(lock, record.revision if record else ABSENT))
+                return await self._store.commit(_put(lock, record.revision if record else ABSENT))
             except (Conflict, PreconditionFailed, NotFound):
                 continue  # Another head was faster.
             except Unavailable as err:
                 if not frees_space or err.code != _NO_SPACE:
                     raise
                 log.warning("Database is full: continuing without the lock", work=work)
-                return RenewableLock(self._store, lock)
-            self._is_held = True
-            return RenewableLock(self._store, lock, token, frees_space=frees_space)
+                return 0
         raise Conflict(f"cannot {work}: other heads take the lock all the time. Try again", code="busy")
 
     def _check_takeover(self, record: Record, work: str) -> None:
@@ -186,9 +203,7 @@ class MaintenanceLock:
             reason = "it cannot be read, and was not renewed" if idle >= LOCK_TTL else None
         else:
             is_gone = lock.holder != self._self_uid and self._is_gone(lock.holder)
-            reason = takeover_reason(
-                lock, self_uid=self._self_uid, run=self._run_id, is_held=self._is_held, is_gone=is_gone, idle=idle
-            )
+            reason = takeover_reason(lock, self_uid=self._self_uid, run=self._run_id, is_gone=is_gone, idle=idle)
         if reason is None:
             raise _busy_error(lock, work)
         log.warning("Lock taken over", lock=record.uid, reason=reason, work=work, before=lock.work if lock else None)
@@ -226,8 +241,14 @@ async def _release_with_retries(lock: RenewableLock) -> None:
 def _busy_error(lock: LockRecord | None, work: str) -> Conflict:
     if lock is None:
         return Conflict(f"cannot {work}: another version of the agent holds the lock. Try again later", code="busy")
-    reason = f"cannot {work}: head {lock.holder} holds the lock to {lock.work} since {lock.since}. Wait for its end"
-    return Conflict(reason, code="busy", data={"holder": lock.holder, "work": lock.work, "since": lock.since})
+    reason, data = _describe_holder(lock)
+    return Conflict(f"cannot {work}: {reason}", code="busy", data=data)
+
+
+def _describe_holder(lock: LockRecord) -> tuple[str, dict[str, str]]:
+    """Return the reason and the data with which other work is refused."""
+    reason = f"head {lock.holder} holds the lock to {lock.work} since {lock.since}. Wait for its end"
+    return reason, {"holder": lock.holder, "work": lock.work, "since": lock.since}
 
 
 def _put(lock: LockRecord, expect: int) -> Put:

@@ -307,3 +307,14 @@ async def test_an_eviction_is_not_done_while_the_head_has_a_member(*, deletes_it
     records.store.on_change(lambda _kinds: records.clock.move(EVICTION_TIMEOUT))
     with pytest.raises(TimedOut, match="still has its etcd member"):
         await records.service.remove(PEER)
+
+
+async def test_only_one_of_several_requests_reports_an_eviction() -> None:
+    records = await cluster()
+    await offering(records)
+    marked = asyncio.Event()
+    records.store.on_change(lambda _kinds: marked.set())
+    removing = asyncio.gather(*(records.service.remove_down() for _ in range(3)))
+    await marked.wait()
+    await records.store.commit(Delete(Kind.HEAD, PEER))  # by the head beside etcd's leader
+    assert [row.uid for result in await removing for row in result.removed] == [PEER]

@@ -270,7 +270,7 @@ async def test_other_work_stops_when_the_database_is_full(heads: Heads) -> None:
         store.full = False
 
 
-HELD: dict[str, Any] = {"self_uid": A, "run": "1", "is_held": True, "is_gone": False, "idle": 0.0}
+HELD: dict[str, Any] = {"self_uid": A, "run": "1", "is_gone": False, "idle": 0.0}
 
 
 @pytest.mark.parametrize(
@@ -278,7 +278,7 @@ HELD: dict[str, Any] = {"self_uid": A, "run": "1", "is_held": True, "is_gone": F
     [
         (LockRecord("clean", B, "1", ""), {"idle": LOCK_TTL}),
         (LockRecord("clean", B, "1", ""), {"is_gone": True}),
-        (LockRecord("clean", A, "1", ""), {"is_held": False}),
+        (LockRecord("clean", A, "1", ""), {}),
         (LockRecord("clean", A, "2", ""), {}),
     ],
 )
@@ -290,8 +290,7 @@ def test_lock_can_be_taken_over(by: LockRecord, facts: dict[str, Any]) -> None:
     ("by", "facts"),
     [
         (LockRecord("clean", B, "1", ""), {}),
-        (LockRecord("clean", B, "2", ""), {"is_held": False, "idle": LOCK_TTL - 0.1}),
-        (LockRecord("clean", A, "1", ""), {"idle": 10 * LOCK_TTL}),
+        (LockRecord("clean", B, "2", ""), {"idle": LOCK_TTL - 0.1}),
     ],
 )
 def test_lock_cannot_be_taken_over(by: LockRecord, facts: dict[str, Any]) -> None:

@@ -79,3 +79,16 @@ async def test_work_does_not_begin_if_other_heads_are_always_faster(store: Inter
     await take_over()
     with pytest.raises(Conflict, match="all the time"):
         await make_lock(store, gone=["f" * 32]).acquire("clean")
+
+
+async def test_a_lock_whose_commit_has_no_answer_yet_is_not_taken_for_a_leftover(store: InterleavedStore) -> None:
+    locks = make_lock(store)
+
+    async def acquire_again() -> None:
+        with pytest.raises(Conflict) as refused:
+            await locks.acquire("remove unused files")
+        assert (refused.value.code, refused.value.data["work"]) == ("busy", "clean")
+
+    store.race("after commit", Kind.LOCK, acquire_again)
+    async with locks.hold("clean") as lock:
+        await lock.renew()

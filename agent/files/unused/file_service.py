@@ -15,6 +15,7 @@ from agent.base.advice import Message, Text, ctl, operands
 from agent.base.disk_usage import DiskUsage
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
+from agent.base.exclusion import Exclusion
 from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
@@ -92,7 +93,7 @@ class FileService:
         references.on_answer(self._trash_wakeup.set)  # A text on another head may name a file in the trash.
         self.first_scan = asyncio.Event()
         """Set when the first periodic scan has ended, with or without success."""
-        self._is_removing = False
+        self._removals = Exclusion()
         self._removal_progress: Progress | None = None
         self._has_warned = False
         self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
@@ -143,20 +144,17 @@ class FileService:
             search = await self._search(filenames, modified or {}, overrule=overrule)
             refusal = None if force else _safety_refusal(search)
             return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
-        if self._is_removing:
-            raise Conflict("another removal of unused files is running. Wait until it ends", code="busy")
-        self._is_removing = True
-        try:
-            async with self._maintenance_lock.hold("remove unused files") as lock:
-                await self._store.prepare_removal()
-                search = await self._search(filenames, modified or {}, overrule=overrule)
-                refusal = _safety_refusal(search)
-                if refusal and not force:
-                    raise Conflict(refusal, code="suspicious")
-                return await self._remove(search, lock)
-        finally:
-            self._is_removing = False
-            self._removal_progress = None
+        with self._removals.claim("remove unused files"):
+            try:
+                async with self._maintenance_lock.hold("remove unused files") as lock:
+                    await self._store.prepare_removal()
+                    search = await self._search(filenames, modified or {}, overrule=overrule)
+                    refusal = _safety_refusal(search)
+                    if refusal and not force:
+                        raise Conflict(refusal, code="suspicious")
+                    return await self._remove(search, lock)
+            finally:
+                self._removal_progress = None
 
     async def remove_checked(self, files: Sequence[UnusedFile], removal: RemovalResult, lock: RenewableLock) -> None:
         """Move files to the trash, and add each to the removed or the kept files of `removal`.
