@@ -33,8 +33,9 @@ class DivergedHead(MemoryMember):
     async def find_diverged_url(self, _listed: object) -> str:
         return self._url
 
-    async def stop(self) -> None:
+    async def shut_down(self, remove_data) -> None:
         self.steps.append(f"stop with {len(await self.backups.list_backups())} backup")
+        remove_data()
 
     def remove_member_data(self) -> None:
         self.steps.append("remove")
@@ -59,6 +60,8 @@ async def head(tmp_path: Path, one_etcd: Etcd) -> AsyncIterator[DivergedHead]:
 async def test_the_member_is_backed_up_then_stopped_then_removed(head: DivergedHead) -> None:
     await head.check()
     assert (head.steps, head.restarts) == (["stop with 1 backup", "remove"], 1)
+    with pytest.raises(Conflict):
+        await head.check()
 
 
 async def test_the_member_stays_if_its_backup_fails(head: DivergedHead) -> None:

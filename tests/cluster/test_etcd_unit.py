@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
 import sys
@@ -162,3 +163,27 @@ async def test_a_port_of_another_user_is_named(tmp_path: Path, units: RecordingU
     unit = EtcdUnit(disks, tmp_path, cast("UnitManager", units), Path(sys.executable))
     member = LocalMember("a" * 32, "127.0.0.1", "127.0.0.1", 1, 2, tmp_path, tmp_path)
     assert f"[etcd] {key}" in str(await unit.start_problem(member))
+
+
+async def test_no_start_cancels_or_follows_a_shutdown(
+    tmp_path: Path, unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    await unit.run(settings)
+    units.jobs.clear()
+    stopped, started = await asyncio.gather(
+        unit.shut_down((tmp_path / "etcd").rmdir), unit.run(settings), return_exceptions=True
+    )
+    assert (stopped, type(started), units.jobs) == (None, Unavailable, [JobType.STOP])
+    assert list(tmp_path.iterdir()) == []
+
+
+async def test_a_member_whose_shutdown_has_failed_keeps_its_data_and_may_start(
+    tmp_path: Path, unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    await unit.run(settings)
+    units.result = "failed"
+    with pytest.raises(Unavailable):
+        await unit.shut_down((tmp_path / "etcd").rmdir)
+    assert (tmp_path / "etcd").exists()
+    units.result = "done"
+    await unit.run(settings)

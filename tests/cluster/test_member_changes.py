@@ -114,6 +114,8 @@ class FakeUnit:
     async def stop(self) -> None:
         self.stops += 1
 
+    shut_down = stop
+
     async def require_binary(self) -> None:
         if not self.has_binary:
             raise Unavailable("there is no etcd")

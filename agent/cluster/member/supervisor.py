@@ -166,7 +166,7 @@ class MemberSupervisor:
             self.wake_event.set()
             await asyncio.sleep(QUICK_PASS_INTERVAL)
         await self._save_member_name("")
-        await self._unit.stop()
+        await self._unit.shut_down()
 
     # --- The loop ---
 

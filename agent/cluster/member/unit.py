@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 class EtcdUnit:
-    """Starts and stops the unit.
+    """The only object that starts and stops the unit. It runs one job at a time, because a start cancels a stop.
 
     The configuration file changes only while the unit is stopped. So it is always that of the running member.
     """
@@ -44,6 +44,8 @@ class EtcdUnit:
         self._settings_file = state / SETTINGS_FILE
         self._units = units
         self._binary = binary
+        self._lock = asyncio.Lock()
+        self._is_shut_down = False
         self._installed = (0, 0), ""
         """The inode and ctime of the program when it was last asked for its version, and that version."""
 
@@ -53,10 +55,12 @@ class EtcdUnit:
         The member answers later, when it has a quorum, and a new one when it has all records. Raises Unavailable.
         """
         await self.require_binary()
-        if await self.read_settings() != settings:
-            await self._run_job(JobType.STOP)
-            await prepare_in_thread(self._disks, lambda: self._write(settings, fresh=fresh))
-        await self._run_job(JobType.START)
+        async with self._lock:
+            self._check_may_start()
+            if await self.read_settings() != settings:
+                await self._run_job(JobType.STOP)
+                await prepare_in_thread(self._disks, lambda: self._write(settings, fresh=fresh))
+            await self._run_job(JobType.START)
 
     async def mark_initialized(self) -> None:
         """Note that the member has data. From now on it does not start without them."""
@@ -78,18 +82,40 @@ class EtcdUnit:
         mark = self._settings_file.with_name(RELOAD_FILE)
         if not await prepare_in_thread(self._disks, mark.exists):
             return
-        list_connections = partial(accepted_connections, member.address, member.peer_port)
-        before = await prepare_in_thread(self._disks, list_connections)
-        with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails without an error.
-            await self._run_job(JobType.RELOAD)
-        if before & await prepare_in_thread(self._disks, list_connections):
-            log.warning("Database member restarted, to end the connections of an evicted head")
-            await self._run_job(JobType.STOP)
-            await self._run_job(JobType.START)
-        await prepare_in_thread(self._disks, lambda: mark.unlink(missing_ok=True))
+        async with self._lock:
+            self._check_may_start()
+            list_connections = partial(accepted_connections, member.address, member.peer_port)
+            before = await prepare_in_thread(self._disks, list_connections)
+            with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails silently.
+                await self._run_job(JobType.RELOAD)
+            if before & await prepare_in_thread(self._disks, list_connections):
+                log.warning("Database member restarted, to end the connections of an evicted head")
+                await self._run_job(JobType.STOP)
+                await self._run_job(JobType.START)
+            await prepare_in_thread(self._disks, lambda: mark.unlink(missing_ok=True))
 
     async def stop(self) -> None:
         """Stop the member, and remove its configuration so that nothing starts it. Raises Unavailable."""
+        async with self._lock:
+            await self._stop()
+
+    async def shut_down(self, remove_data: Callable[[], None] | None = None) -> None:
+        """Stop the member until the agent restarts, and then call `remove_data` in a thread.
+
+        Raises Unavailable. Then the member may be started again.
+        """
+        async with self._lock:
+            await self._stop()
+            if remove_data is not None:
+                await self._disks.state.run(remove_data)
+            self._is_shut_down = True
+
+    def _check_may_start(self) -> None:
+        """Refuse a start that was decided before `shut_down` had ended."""
+        if self._is_shut_down:
+            raise Unavailable("cannot start the database: this head has given up its member", code="member-down")
+
+    async def _stop(self) -> None:
         if await prepare_in_thread(self._disks, partial(file_presence.exists, self._settings_file)):
             try:
                 await self._run_job(JobType.STOP)

@@ -12,6 +12,7 @@ from agent.feature import Runtime
 from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
+from agent.records.wire import Backup
 
 log = structlog.get_logger()
 
@@ -23,27 +24,30 @@ async def restart_if_diverged(
 
     After the restart the agent reads the records from the other heads, and they replace the member.
     """
-    live, clock, uid = runtime.live, runtime.clock, registry.self_uid
     assert database.etcd is not None
     url = await check.find_diverged_url(database.etcd.cluster.listed)
     if url is None:
         return
-    # The agent's own cache may have the records of another member.
+    # The claim also covers the removal, because a recovery or a leave would read the member's data.
+    async with backups.exclusive("replace a member of the database") as claim:
+        backup = await _back_up_member(runtime, database, registry, url)
+        log.error(
+            "Database member differs from the majority: it is replaced by a new one",
+            backup=backup.name,
+            todo=f"if this head had the right records, run here: {ctl('database', 'restore', backup.name, root=True)}",
+        )
+        await database.etcd_unit.shut_down(database.membership_directory.remove_member_data)
+        claim.keep()
+    runtime.restart()
+
+
+async def _back_up_member(runtime: Runtime, database: DatabaseManager, registry: HeadRegistry, url: str) -> Backup:
+    """Back up the member at `url`. The agent's own cache may have the records of another member."""
+    clock = runtime.clock
     client = EtcdClient([url], database.tls, clock)
     try:
-        async with (
-            EtcdStore.open(runtime.disks, client, uid, clock) as store,
-            backups.exclusive("back up a member of the database"),
-        ):
-            directory = live.config.state.directory / "backups"
-            backup = await BackupManager(runtime.disks, store, directory, live, clock, registry.load).write()
+        async with EtcdStore.open(runtime.disks, client, registry.self_uid, clock) as store:
+            directory = runtime.live.config.state.directory / "backups"
+            return await BackupManager(runtime.disks, store, directory, runtime.live, clock, registry.load).write()
     finally:
         await client.close()
-    log.error(
-        "Database member differs from the majority: it is replaced by a new one",
-        backup=backup.name,
-        todo=f"if this head had the right records, run here: {ctl('database', 'restore', backup.name, root=True)}",
-    )
-    await database.etcd_unit.stop()
-    await runtime.disks.state.run(database.membership_directory.remove_member_data)
-    runtime.restart()
