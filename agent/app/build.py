@@ -214,7 +214,7 @@ async def build_agent(
     api = build_api(runtime, (services, *features), registry, files.references, access, heartbeats.connections.close)
     for feature in features:
         feature.start(background, loops)
-    await cluster.membership.pause_writes_if_joining()
+    await cluster.membership.claim_interrupted_change()
     background.run_once(cluster.membership.resume)
     return AgentComponents(
         api,

@@ -1,10 +1,15 @@
-"""Crashes before a chosen change of a directory."""
+"""Crashes before a chosen change of a directory, and syncs that fail."""
 
 from __future__ import annotations
 
+import errno
+import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
+
+import pytest
 
 STEPS = {"os.rename", "os.symlink", "os.remove", "os.mkdir", "os.rmdir"}
 """The audit events of changes in a directory."""
@@ -37,3 +42,22 @@ class Crasher:
             self.left -= 1
             if not self.left:
                 raise Crash
+
+
+@contextmanager
+def failing_sync(is_due: Callable[[], bool]) -> Iterator[None]:
+    """The first fsync(2) for which `is_due` is true fails with EIO. The block must get that far."""
+    fsync = os.fsync
+    has_failed = False
+
+    def fail_once(descriptor: int) -> None:
+        nonlocal has_failed
+        if not has_failed and is_due():
+            has_failed = True
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        fsync(descriptor)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", fail_once)
+        yield
+    assert has_failed

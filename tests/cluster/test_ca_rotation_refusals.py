@@ -20,6 +20,7 @@ from agent.peers.messages import PeerResponse
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from agent.tls.certificate_authority import make_ca
+from tests.cluster.crashes import failing_sync
 from tests.cluster.memory_member import HEADS, MemoryMember, voter
 from tests.support.fakes.cluster_members import ME, OTHER, PEER
 from tests.support.machine.disks import DISKS
@@ -231,10 +232,14 @@ async def test_a_rotation_that_overtakes_the_periodic_check_is_not_repeated(memb
     assert member.restarts == 1
 
 
-async def test_a_request_that_another_one_overtakes_is_refused(member: Member) -> None:
-    member.disk.after_read = member.rotation.rotate
-    with pytest.raises(Conflict, match="still running"):
-        await member.rotation.rotate()
+async def test_no_request_overtakes_another_one(member: Member) -> None:
+    async def rotate_again() -> None:
+        with pytest.raises(Conflict, match="still running"):
+            await member.rotation.rotate()
+
+    member.disk.after_read = rotate_again
+    await member.rotation.rotate()
+    await rotate_again()
     assert member.restarts == 1
 
 
@@ -242,3 +247,18 @@ async def test_a_rotation_that_overtakes_the_periodic_check_keeps_the_former_ca(
     member.disk.after_read = member.rotation.rotate
     await member.rotation.reconcile()
     assert member.files.read_former() == OWN_CA
+
+
+async def test_an_interrupted_rotation_does_not_restart_the_agent_during_a_restore(member: Member) -> None:
+    await member.store.update(Kind.HEAD, ME, ca_pem=member.files.make_next() + OWN_CA)
+    await member.registry.load()
+    async with member.backups.exclusive("restore a backup"):
+        assert isinstance(await member.rotation.reconcile(), Pause)
+    await member.rotation.reconcile()
+    assert member.restarts == 1
+
+
+async def test_the_agent_restarts_with_a_new_key_whose_sync_has_failed(member: Member) -> None:
+    with failing_sync((member.state / "ca.key").exists):
+        await member.rotation.rotate()
+    assert member.restarts == 1

@@ -199,6 +199,7 @@ async def test_a_resumed_leave_keeps_the_copy_that_it_made_as_a_member(member: M
     directory.records_path.touch()
     member.memberships.begin_change(directory)
     member.database.is_evicted = True
+    await member.manager.claim_interrupted_change()
     await member.manager.resume()
     assert (member.database.copies, member.restarts) == ({}, 1)
 
@@ -285,6 +286,7 @@ async def test_a_recovery_does_not_abort_a_resumed_join(member: Member) -> None:
     member.inviting.refusal = Unavailable("no answer")
     attempt = JoinAttempt("a token", {}, {UNKNOWN_UID: HeadEndpoint(INVITATION.url, "")}, "d" * 32)
     member.memberships.begin_change(member.memberships.create(Membership(ETCD, join=attempt)))
+    await member.manager.claim_interrupted_change()
     resuming = asyncio.create_task(member.manager.resume())
     await wait_for(lambda: member.manager.steps)
     try:
@@ -386,7 +388,7 @@ async def test_an_accepted_join_refuses_writes_and_cannot_be_aborted(single: Mem
 async def test_writes_are_refused_from_the_start_if_a_join_was_interrupted(single: Member) -> None:
     attempt = JoinAttempt("a token", {}, {UNKNOWN_UID: HeadEndpoint(INVITATION.url, "")}, "d" * 32)
     single.memberships.begin_change(single.memberships.create(Membership(ETCD, join=attempt)))
-    await single.manager.pause_writes_if_joining()
+    await single.manager.claim_interrupted_change()
     assert not await single.accepts_writes()
 
 

@@ -20,6 +20,7 @@ import structlog
 from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.exclusion import Claim
 from agent.base.loops import Pause
 from agent.cluster.member.interruptions import Interruptions
 from agent.cluster.member.vote_keeper import VoteKeeper
@@ -49,6 +50,8 @@ RETRY_DELAY = 1.0
 TURN_TIMEOUT = 30.0
 """Seconds that a rotation waits for the heads that close connections after the previous one."""
 _LAST_STEP = "drop the former CA"
+_WORK = "rotate the CA"
+_RUNNING = "this head's last rotation of its CA is still running"
 
 
 class CaRotation:
@@ -108,8 +111,12 @@ class CaRotation:
         """Continue a rotation after a restart, or after a commit without an answer. Raises Unavailable."""
         if self._steps is not None:
             return None
-        if await self._decided_next() and self._steps is None:
-            await self._switch()
+        if await self._decided_next():
+            try:
+                async with self._backups.exclusive(_WORK, _RUNNING) as claim:
+                    await self._switch(claim)
+            except Conflict:
+                return Pause(RETRY_DELAY)
         elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
             if self._steps is not None:  # A rotation has overtaken the reads, and its restart is still to come.
                 return None
@@ -121,9 +128,9 @@ class CaRotation:
         return None
 
     async def _rotate(self) -> RotationResult:
-        if await self.progress() is not None or self._steps is not None:
-            raise Conflict("cannot rotate the CA: this head's last rotation is still running", code="busy")
-        async with self._backups.exclusive("rotate the CA"):
+        async with self._backups.exclusive(_WORK, _RUNNING) as claim:
+            if await self.progress() is not None:  # Its last step comes after the restart.
+                raise Conflict(f"cannot {_WORK}: {_RUNNING}", code="busy")
             self._steps = steps = StepLog()
             has_left = False
             try:
@@ -138,10 +145,11 @@ class CaRotation:
                     with steps.record("publish the new CA"):
                         await retry_on_stale_revision(lambda: self._write_cas(lambda cas: new + cas.replace(new, "")))
                 with steps.record("use the new CA"):
-                    await self._switch()
+                    await self._switch(claim)
             except AgentError as err:
                 err.data, self._steps = {"steps": steps.all}, None
                 if has_left:
+                    claim.keep()
                     self._restart()  # Then the head takes a member again.
                 raise
         return RotationResult(_hashes(new)[0], [self._uid], [step.step for step in steps.all])
@@ -155,16 +163,17 @@ class CaRotation:
                 return
             try:
                 await self._check_members()
-                return await stack.enter_async_context(self._interruptions.turn("rotate the CA"))
+                return await stack.enter_async_context(self._interruptions.turn(_WORK))
             except (Conflict, Unavailable):
                 if self._database.clock.monotonic() >= ends:
                     raise
             await asyncio.sleep(RETRY_DELAY)
 
-    async def _switch(self) -> None:
+    async def _switch(self, claim: Claim) -> None:
         former = self._database.identity().ca_pem
         await self._disks.state.run(self._files.switch, former)
-        self._steps = self._steps or StepLog()  # Nothing else begins before the restart.
+        self._steps = self._steps or StepLog()  # `reconcile` must not drop the former CA before the restart.
+        claim.keep()
         log.warning("Head CA rotated", former=_hashes(former)[0], audit=1)
         self._restart()
 

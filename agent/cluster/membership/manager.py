@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from itertools import cycle
-from typing import Any, NoReturn, TypeVar
+from typing import NoReturn
 from uuid import uuid4
 
 import msgspec
@@ -24,6 +25,7 @@ from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, TimedOu
 from agent.base.formatting import rfc3339
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import JoinResponse, check_same_kind
+from agent.cluster.membership.change_runner import ChangeRunner, MembershipChange
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.membership.preconditions import MembershipChecks
 from agent.cluster.membership.step_log import StepLog
@@ -43,8 +45,6 @@ from agent.tokens.store import TokenStore
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
-
 RETRY_DELAY = 1.0
 """Seconds between two attempts."""
 _JOINING_MESSAGE = Message(
@@ -53,7 +53,11 @@ _JOINING_MESSAGE = Message(
 
 
 class MembershipManager:
-    """Makes one change at a time. A change continues if its client disconnects, and after a restart."""
+    """Makes one change at a time. A change continues if its client disconnects, and after a restart.
+
+    Every change is prepared inside `BackupManager.exclusive`. A leave or a resumed join then waits for the cluster
+    outside of it, so that a backup is still possible.
+    """
 
     def __init__(
         self,
@@ -87,48 +91,53 @@ class MembershipManager:
         self._restart = restart
         self._check_not_copy = check_not_copy
         self._checks = MembershipChecks(current, store, database, registry, site_etcd)
-        self._is_decided = False
-        self._bugs: asyncio.Queue[BaseException] = asyncio.Queue()
-        """The cluster has done its part of the change, so this head cannot go back."""
-        self._task: asyncio.Task[Any] | None = None
-        self._steps: StepLog | None = None
-        self.joining_url: str | None = None
+        self._changes = ChangeRunner(partial(disks.state.run, directories.abandon_change), self._keep_membership)
+        self._interrupted: tuple[MembershipChange, MembershipDirectory, JoinAttempt | None] | None = None
+
+    @property
+    def joining_url(self) -> str | None:
         """The URL of the cluster that this head is joining."""
+        change = self._changes.current
+        return change.joining_url if change else None
 
     @property
     def steps(self) -> list[Step] | None:
-        """The steps of the change in progress. None if there is no change."""
-        return self._steps.all if self._steps else None
+        """The steps of a join, or of a leave that has passed its checks. None if there is neither."""
+        change = self._changes.current
+        return change.steps.all if change and (change.joining_url or change.task) else None
 
-    async def pause_writes_if_joining(self) -> None:
-        """Refuse writes if a restart interrupted a join. Call this before the agent serves requests."""
+    async def claim_interrupted_change(self) -> None:
+        """Find the change that a restart interrupted, for `resume`. Call this before the agent serves requests."""
         directory = await self._disks.state.run(self._directories.pending)
-        if directory is not None and (await self._disks.state.run(directory.read)).join is not None:
+        if directory is None:
+            return
+        attempt = (await self._disks.state.run(directory.read)).join
+        url = next(iter(attempt.heads.values())).url if attempt else None
+        self._interrupted = (self._changes.claim("continue the change", url), directory, attempt)
+        if attempt is not None:
             await self._database.pause_writes(_JOINING_MESSAGE)
 
     async def resume(self) -> None:
         """Continue the change that a restart interrupted."""
-        directory = await self._disks.state.run(self._directories.pending)
-        if directory is None:
+        if self._interrupted is None:
             return
-        attempt, steps = (await self._disks.state.run(directory.read)).join, StepLog()
+        change, directory, attempt = self._interrupted
         log.warning("Change of membership was interrupted: the agent continues it", joining=attempt is not None)
-        if attempt is not None:
-            self.joining_url = next(iter(attempt.heads.values())).url
-        work = self._finish_join(directory, attempt, steps) if attempt else self._finish_leave(directory, steps)
+        work = self._finish_join(directory, attempt, change) if attempt else self._finish_leave(directory, change)
         with contextlib.suppress(AgentError):  # The journal has the reason.
-            await self._run_in_background(work, steps)
+            await self._changes.finish(change, work)
 
     async def raise_bugs(self) -> NoReturn:
         """Raise the unexpected exception of a change, to end the process. Its next start continues the change."""
-        raise await self._bugs.get()
+        await self._changes.raise_bugs()
 
     async def form_cluster(self) -> MigrationResult:
         """Move the records of a single head to etcd, so that other heads can join. Raises Conflict or Unavailable."""
         if self._current.engine == ETCD:
             return MigrationResult(ETCD, len(await read_all_records(self._store)))
-        await self._database.check_etcd_installed()
-        async with self._backups.exclusive("form a cluster"):
+        self._changes.check_idle("form a cluster")
+        async with self._backups.exclusive("form a cluster") as claim:
+            await self._database.check_etcd_installed()
             backup = await self._backups.write()
             await self._database.pause_writes("this head moves its records to etcd: try again in a few seconds")
             try:
@@ -137,42 +146,37 @@ class MembershipManager:
                 membership = await self._database.create_etcd(directory, records)
                 await self._database.create_sqlite(directory.records_path, records)
                 await self._disks.state.run(directory.write, membership)
-                await self._disks.state.run(self._directories.switch, directory)
             except Exception:
                 self._database.resume_writes()
                 raise
-            # A cancelled switch may still complete in its thread, so writes stay paused then: the agent is stopping.
+            claim.keep()
+            await self._switch(directory)
         log.warning("Cluster formed: the records are in etcd", records=len(records), backup=backup.name)
         self._restart()
         return MigrationResult(ETCD, len(records), backup)
 
     async def join(self, parameters: JoinParameters) -> JoinResult:
         """Join a cluster. Any AgentError means that nothing has changed; its `data` has the steps."""
-        self._check_idle()
-        self._steps = steps = StepLog()
-        self.joining_url = parameters.url
-        try:
-            async with self._backups.exclusive("join a cluster"):
-                return await self._join(parameters, steps)
-        except AgentError as err:
-            err.data = {"steps": steps.all}
-            raise
-        finally:
-            if self._task is None:
-                self._steps = self.joining_url = None
+        with self._changes.claim("join", parameters.url) as change:
+            try:
+                async with self._backups.exclusive("join a cluster"):
+                    return await self._join(parameters, change)
+            except AgentError as err:
+                err.data = {"steps": change.steps.all}
+                raise
 
     async def abort_join(self) -> bool:
         """Abort a join that has no answer yet. Returns False if there is none.
 
         The cluster may have added this head already. Then an operator must evict it there.
         """
-        if self._task is None or self.joining_url is None:
+        if self.joining_url is None or not await self._changes.abort("abort the join"):
             return False
-        await self._abort_change()
         log.warning("Join aborted", todo="if the cluster lists this head, remove it there with `heads evict`")
         return True
 
-    async def _join(self, parameters: JoinParameters, steps: StepLog) -> JoinResult:
+    async def _join(self, parameters: JoinParameters, change: MembershipChange) -> JoinResult:
+        steps = change.steps
         uid = self._registry.self_uid
         with steps.record("look at the cluster"):
             info, endpoint = await self._client.fetch_cluster_info(parameters)
@@ -217,16 +221,19 @@ class MembershipManager:
         except BaseException:
             self._database.resume_writes()
             raise
-        return await self._run_in_background(self._finish_join(directory, attempt, steps), steps)
+        return await self._changes.finish(change, self._finish_join(directory, attempt, change))
 
-    async def _finish_join(self, directory: MembershipDirectory, attempt: JoinAttempt, steps: StepLog) -> JoinResult:
+    async def _finish_join(
+        self, directory: MembershipDirectory, attempt: JoinAttempt, change: MembershipChange
+    ) -> JoinResult:
+        steps = change.steps
         with steps.record("ask to be added") as step:
             by, cluster = await self._request_join(attempt, step)
             step.result = "done"
         with steps.record("take over the membership"):
             heads = [Record(Kind.HEAD, uid, 0, body) for uid, body in cluster.heads.items()]
             cluster_record = Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, {"id": cluster.cluster})
-            await self._complete(directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
+            await self._complete(change, directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
         log.warning("Joined a cluster", cluster=cluster.cluster, peer=by)
         self._restart()
         return JoinResult(cluster.cluster, self._registry.self_uid, by, already=False, steps=steps.all)
@@ -252,24 +259,30 @@ class MembershipManager:
 
         Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed.
         """
-        self._check_idle()
+        with self._changes.claim("leave") as change:
+            async with self._backups.exclusive("leave the cluster"):
+                directory, origin = await self._prepare_leave(change.steps)
+            result = await self._changes.finish(change, self._finish_leave(directory, change))
+        return replace(result, records=origin)
+
+    async def _prepare_leave(self, steps: StepLog) -> tuple[MembershipDirectory, RecordSource]:
         is_member = self._registry.problem is None
         if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
             raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
         if is_member:
             await self._checks.check_leave()
-        steps = StepLog()
         with steps.record("back up the database"):
             origin = await self.load_newest_records()
-            await self._backups.create()
+            await self._backups.write()
         await self._keep_unread_data(origin)
         directory = await self._disks.state.run(self._directories.create, Membership(leaving=True))
         await self._disks.state.run(self._directories.begin_change, directory)
-        return replace(await self._run_in_background(self._finish_leave(directory, steps), steps), records=origin)
+        return directory, origin
 
-    async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
+    async def _finish_leave(self, directory: MembershipDirectory, change: MembershipChange) -> LeaveResult:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
         uid, others, cluster = self._registry.self_uid, self._checks.other_heads(), uuid4().hex
+        steps = change.steps
         self._registry.is_leaving = True
         while True:
             try:
@@ -286,7 +299,7 @@ class MembershipManager:
             except Unavailable as err:
                 log.warning("Leave waits for the database", reason=err.reason)
                 await asyncio.sleep(RETRY_DELAY)
-        await self._complete(directory, Membership())
+        await self._complete(change, directory, Membership())
         log.warning("Left the cluster", former=self._registry.members.cluster, remaining=others)
         self._restart()
         return LeaveResult(uid, cluster, tuple(others), steps.all)
@@ -324,21 +337,22 @@ class MembershipManager:
     async def recover(self) -> RecoveryResult:
         """Continue alone with this head's newest records, after the other heads are lost.
 
-        Raises Conflict (`not-etcd`, `has-quorum`, `adopted`) or Unavailable.
+        Raises Conflict (`not-etcd`, `has-quorum`, `adopted`, `busy`) or Unavailable.
         """
         self._checks.check_recovery()
         if self.joining_url is not None:
-            self._check_idle()
-        async with self._backups.exclusive("continue alone"):
+            self._changes.check_idle("continue alone")
+        async with self._backups.exclusive("continue alone") as claim:
             origin = await self.load_newest_records()
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await self._disks.state.run(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
             self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
             await self._keep_unread_data(origin)
-            await self._abort_change()  # A leave would wait for the quorum for ever.
-            await self._disks.state.run(self._directories.switch, directory)
+            await self._changes.abort("continue alone")  # A leave would wait for the quorum for ever.
+            claim.keep()
             await self._database.pause_writes("this head continues alone: try again in a few seconds")
+            await self._switch(directory)
         log.warning(
             "Database recovered: this head continues alone, in a new cluster",
             records=count,
@@ -357,60 +371,26 @@ class MembershipManager:
             log.warning("Database member not read: its data are kept", reason=origin.reason, file=origin.unread_data)
 
     async def _complete(
-        self, directory: MembershipDirectory, membership: Membership, records: Sequence[Record] = ()
+        self,
+        change: MembershipChange,
+        directory: MembershipDirectory,
+        membership: Membership,
+        records: Sequence[Record] = (),
     ) -> None:
-        """Fill the directory and switch to it. If the disk is full, wait for space."""
-        self._is_decided, logged = True, ""
-        while True:
-            try:
-                if records:
-                    await self._database.create_sqlite(directory.records_path, records)
-                await self._disks.state.run(directory.write, membership)
-                return await self._disks.state.run(self._directories.switch, directory)
-            except Unavailable as err:
-                if err.reason != logged:
-                    log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
-                logged = err.reason
-                await asyncio.sleep(RETRY_DELAY)
+        """Fill the directory and switch to it. The cluster has done its part, so this head cannot go back."""
+        change.is_decided = True
+        if records:
+            await _retry_write(partial(self._database.create_sqlite, directory.records_path, records))
+        await _retry_write(partial(self._disks.state.run, directory.write, membership))
+        await self._switch(directory)
 
-    async def _abort_change(self) -> None:
-        """End the change in progress, and keep the current membership. Raises Conflict if it is too late."""
-        if self._is_decided:
-            self._check_idle()
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
-            await self._disks.state.run(self._directories.abandon_change)
-            self._end_change()
+    async def _switch(self, directory: MembershipDirectory) -> None:
+        """Switch to the directory. A switch that failed may have happened, so there is no way back from here."""
+        await _retry_write(partial(self._disks.state.run, self._directories.switch, directory))
 
-    async def _run_in_background(self, work: Coroutine[Any, Any, T], steps: StepLog) -> T:
-        """Finish a change, even if the client disconnects."""
-        task = asyncio.create_task(work)
-        task.add_done_callback(self._on_done)
-        self._steps, self._task = steps, task
-        await asyncio.wait([task])
-        if task.cancelled():
-            raise Conflict("another command has aborted this change", code="aborted")
-        return task.result()
-
-    def _on_done(self, task: asyncio.Task[Any]) -> None:
-        """Handle the errors here, because the client may have gone."""
-        error = None if task.cancelled() else task.exception()
-        if isinstance(error, AgentError):
-            log.error("Change of membership failed", reason=error.reason)
-            self._end_change()
-        elif error is not None:
-            self._bugs.put_nowait(error)
-
-    def _end_change(self) -> None:
-        """Keep the current membership."""
-        self._task = self._steps = self.joining_url = None
+    def _keep_membership(self) -> None:
         self._registry.is_leaving = False
         self._database.resume_writes()
-
-    def _check_idle(self) -> None:
-        if self._task is not None:
-            raise Conflict("this head is joining or leaving a cluster: wait until it has finished", code="busy")
 
     async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""
@@ -418,3 +398,16 @@ class MembershipManager:
         records = select_standalone_records(await read_all_records(self._store), self._registry.self_uid, cluster)
         await self._database.create_sqlite(directory.records_path, records)
         return len(records)
+
+
+async def _retry_write(write: Callable[[], Awaitable[None]]) -> None:
+    """Repeat an idempotent write until the disk accepts it."""
+    logged = ""
+    while True:
+        try:
+            return await write()
+        except Unavailable as err:
+            if err.reason != logged:
+                log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
+            logged = err.reason
+            await asyncio.sleep(RETRY_DELAY)

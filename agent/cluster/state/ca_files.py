@@ -49,9 +49,11 @@ class CaFiles:
         write_atomically(self._former, former.encode())
         try:
             self._next.replace(self._current)
-            fsync_path(self._current.parent)
         except OSError as err:
             raise Unavailable(f"cannot write {self._current}: {err.strerror}") from err
+        # The key is replaced, so the agent must restart. If a power failure undoes the rename, it switches again.
+        with contextlib.suppress(OSError):
+            fsync_path(self._current.parent)
 
     def forget_former(self) -> None:
         """End the rotation. If this fails, the caller's next attempt does it."""

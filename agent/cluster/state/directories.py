@@ -213,7 +213,13 @@ class MembershipDirectories:
     @_raises_unavailable
     def begin_change(self, directory: MembershipDirectory) -> None:
         """Mark a change to this directory as begun. After a restart the agent continues it."""
-        self._replace_link(NEXT, directory)
+        try:
+            self._replace_link(NEXT, directory)
+        except OSError:
+            # If only the sync has failed, the next start would carry out a change that was reported as failed.
+            if (pending := self.pending()) is not None and pending.path == directory.path:
+                self.abandon_change()
+            raise
 
     @_raises_unavailable
     def abandon_change(self) -> None:
@@ -223,8 +229,10 @@ class MembershipDirectories:
 
     @_raises_unavailable
     def switch(self, directory: MembershipDirectory) -> None:
-        """Use this directory from the next start of the agent on."""
-        self._replace_link(FORMER, self._read_link(CURRENT))
+        """Use this directory from the next start of the agent on. After an error, call it again."""
+        current = self._read_link(CURRENT)
+        if current.path != directory.path:  # Otherwise an earlier call got as far as the rename.
+            self._replace_link(FORMER, current)
         self._replace_link(NEXT, directory)
         (self._state / NEXT).replace(self._state / CURRENT)
         durable_files.fsync_path(self._state)
