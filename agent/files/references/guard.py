@@ -55,10 +55,11 @@ class SearchGuard:
                 raise Unavailable(last.reason, code=REFERENCES_UNKNOWN)
             try:
                 with limited(self.limits) as budget:
-                    return await work()
-            except asyncio.CancelledError:
-                budget.exhaust()
-                raise
+                    try:
+                        return await work()
+                    except asyncio.CancelledError:
+                        budget.exhaust()
+                        raise
             except BudgetExceeded as err:
                 reason = _explain(err)
             # Outside of the handler, whose traceback holds all the memory of the search.
