@@ -207,7 +207,8 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
         var change = /^{AGENT_UNIT}-(?:enable|disable)@(.+\\.service)$/.exec(unit);
         if (change)
             return verb === "start" && supervised(change[1]);
-        return ["start", "stop", "restart", "reload", "reset-failed"].indexOf(verb) >= 0 && supervised(unit);
+        var verbs = ["start", "stop", "restart", "try-restart", "reload", "reset-failed"];
+        return verbs.indexOf(verb) >= 0 && supervised(unit);
     }}
 
     polkit.addRule(function (action, subject) {{

@@ -285,6 +285,8 @@ class Supervisor:
             return  # the next `run_once` decides again
         if result.result is ActionStatus.DONE:
             log.info("Unit started again", unit=name, took=result.took)
+        elif result.result is ActionStatus.SKIPPED and action is ServiceAction.RESTART:
+            self.restarter.stop_awaiting_job(name)
         else:
             self.states.start_errors[name] = result.explanation or str(result.result)
             log.warning("Unit could not be started again", unit=name, reason=result.detail)

@@ -43,6 +43,7 @@ JOB_METHODS = {
     JobType.START: "StartUnit",
     JobType.STOP: "StopUnit",
     JobType.RESTART: "RestartUnit",
+    JobType.TRY_RESTART: "TryRestartUnit",
     JobType.RELOAD: "ReloadUnit",
 }
 

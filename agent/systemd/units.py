@@ -267,6 +267,7 @@ class JobType(StrEnum):
     START = "start"
     STOP = "stop"
     RESTART = "restart"
+    TRY_RESTART = "try-restart"
     RELOAD = "reload"
 
 

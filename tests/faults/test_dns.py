@@ -28,4 +28,4 @@ async def test_a_health_check_needs_dns(site: Site) -> None:
         await rest_works(head, works)
         site.set_dns("")
         await is_well(head)
-    assert "RestartUnit" not in head.systemd.calls
+    assert {"RestartUnit", "TryRestartUnit"}.isdisjoint(head.systemd.calls)

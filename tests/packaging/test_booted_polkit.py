@@ -40,12 +40,12 @@ def _as_agent(head: Head, *words: str) -> int:
     return head.run(*user, words[0], "--no-ask-password", *words[1:], check=False).returncode
 
 
-@pytest.mark.parametrize("verb", ["stop", "start", "restart", "reload", "reset-failed"])
+@pytest.mark.parametrize("verb", ["stop", "start", "restart", "try-restart", "reload", "reset-failed"])
 def test_it_may_act_on_the_supervised(sampled: Head, verb: str) -> None:
     assert _as_agent(sampled, "systemctl", verb, OURS) == 0
 
 
-@pytest.mark.parametrize("verb", ["start", "stop", "restart", "reload", "reset-failed", "kill"])
+@pytest.mark.parametrize("verb", ["start", "stop", "restart", "try-restart", "reload", "reset-failed", "kill"])
 def test_it_may_not_act_on_others(sampled: Head, verb: str) -> None:
     assert _as_agent(sampled, "systemctl", verb, OTHER) != 0
     assert sampled.systemctl("is-active", OTHER) == "active"

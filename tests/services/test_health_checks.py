@@ -16,6 +16,7 @@ from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
 from agent.services.health.check_state import CheckState, ProbeResult
 from agent.services.health.checker import HealthChecker
 from agent.services.supervisor import Supervisor
+from agent.services.wire import ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
@@ -133,7 +134,7 @@ async def test_a_failed_check_is_logged_once(setting: Setting) -> None:
         await wait_for(lambda: setting.state and not setting.state.failed)
     output = [line["event"] for line in logs if "ealth check" in line["event"]]
     assert output == ["Health check failed", "Health check passed again"]
-    assert "RestartUnit" not in setting.systemd.calls
+    assert {"RestartUnit", "TryRestartUnit"}.isdisjoint(setting.systemd.calls)
 
 
 async def test_a_reload_changes_and_removes_checks(setting: Setting) -> None:
@@ -169,9 +170,9 @@ async def test_a_failed_check_can_restart_the_service(setting: Setting) -> None:
     # The back-off counts from the run of the restart policy that notices the failure.
     await wait_for(lambda: ONE in setting.supervisor.restarter._down_since)
     await setting.more_attempts()
-    assert "RestartUnit" not in setting.systemd.calls
+    assert {"RestartUnit", "TryRestartUnit"}.isdisjoint(setting.systemd.calls)
     setting.clock.move(10)
-    await wait_for(lambda: "RestartUnit" in setting.systemd.calls)
+    await wait_for(lambda: "TryRestartUnit" in setting.systemd.calls)
 
 
 async def test_an_error_that_a_restart_cannot_fix_causes_no_restart(setting: Setting) -> None:
@@ -180,11 +181,23 @@ async def test_an_error_that_a_restart_cannot_fix_causes_no_restart(setting: Set
     await setting.failed()
     setting.clock.move(3600)
     await setting.more_attempts()
-    assert "RestartUnit" not in setting.systemd.calls
+    assert {"RestartUnit", "TryRestartUnit"}.isdisjoint(setting.systemd.calls)
+
+
+@pytest.mark.parametrize("denied", [set(), {("TryRestartUnit", ONE)}], ids=["today's rule", "rule of 0.6.0"])
+async def test_a_restart_by_the_agent_undoes_no_stop(setting, denied):
+    setting.systemd.denied = denied
+    runner = setting.supervisor.action_runner
+    first = setting.supervisor.unit(ONE).main_pid
+    assert (await runner.run(ServiceAction.RESTART, ONE, 30, replace=False)).result == "done"
+    assert setting.supervisor.unit(ONE).main_pid not in (0, first)
+    await setting.systemd.ended(setting.systemd.stop(ONE))
+    assert (await runner.run(ServiceAction.RESTART, ONE, 30, replace=False)).result == "skipped"
+    assert setting.supervisor.unit(ONE).active_state == "inactive"
 
 
 async def test_a_refused_restart_is_remembered(setting: Setting) -> None:
-    setting.systemd.denied = {("RestartUnit", ONE)}
+    setting.systemd.denied = {("TryRestartUnit", ONE), ("RestartUnit", ONE)}
     setting.attempt = HANGS
     setting.configure(one=replace(CHECK, restart=True))
 

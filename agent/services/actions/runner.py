@@ -76,7 +76,8 @@ class ActionRunner:
     ) -> ActionResult:
         """Run an action. Skip it if one of the `previous` actions on this unit was not done.
 
-        Without `replace`, the action fails if systemd has a conflicting job for the unit.
+        Without `replace`, the action fails if systemd has a conflicting job for the unit, and a restart is skipped
+        if the unit has stopped.
         """
         failed = next((result for result in previous if result.result is not ActionStatus.DONE), None)
         if failed is not None:
@@ -166,11 +167,12 @@ class ActionRunner:
             affected = await find_affected(self._manager, verb, unit, before)
         else:  # After a restart by the agent, the restart policy looks at each of the other services by itself.
             affected = AffectedUnits(verb)
-        if action in _STARTS:
-            # Reset the start counter: StartLimitBurst= is no limit for requests.
-            with suppress(Forbidden, DependencyFailed):  # as above
-                await self._manager.reset_failed(unit, timeout)
-        job_result = await self._manager.run_job(verb, unit, timeout, replace=replace)
+        if action is ServiceAction.RESTART and not replace:
+            job_result = await self._restart_if_running(unit, timeout, before)
+        else:
+            job_result = await self._submit(verb, unit, timeout, replace=replace)
+        if job_result is None:
+            return _Verdict(ActionStatus.SKIPPED, "it does not run any more")
         self._permissions.record(unit, is_refused=False)
         propagation = PropagationResult()
         if job_result == "done" and (affected.names or affected.wanted):
@@ -184,6 +186,32 @@ class ActionRunner:
             return _Verdict(ActionStatus.FAILED, propagation.failure, services, propagation.culprits)
         effects = await self._describe_effects(action, unit, before, list(affected.running))
         return _Verdict(ActionStatus.DONE, Message.join("; ", filter(None, (effects, propagation.note))), services)
+
+    async def _submit(self, verb: JobType, unit: str, timeout: float, *, replace: bool) -> str:
+        if verb in (JobType.START, JobType.RESTART):
+            # Reset the start counter: StartLimitBurst= is no limit for requests.
+            with suppress(Forbidden, DependencyFailed):  # The job fails for the same reason, with a better message.
+                await self._manager.reset_failed(unit, timeout)
+        return await self._manager.run_job(verb, unit, timeout, replace=replace)
+
+    async def _restart_if_running(self, unit: str, timeout: float, before: UnitDetails) -> str | None:
+        """Restart a unit without undoing a stop. Returns the job's result, or None if the unit had stopped."""
+        try:
+            # No reset comes first: a unit that has just crashed would then look stopped, and stay down.
+            result = await self._manager.run_job(JobType.TRY_RESTART, unit, timeout, replace=False)
+        except Forbidden:  # The polkit rule of 0.6.0 lacks this verb, until `cw-headctl config apply`.
+            now = self._find(unit)
+            if now is None or not now.is_active:
+                return None
+            return await self._submit(JobType.RESTART, unit, timeout, replace=False)
+        now = self._find(unit) or Unit(unit)
+        if result == "failed" and now.result == "start-limit-hit":
+            return await self._submit(JobType.START, unit, timeout, replace=False)
+        if result != "done" or now.is_active:
+            return result
+        # systemd also calls the job done if it had nothing to do.
+        has_started = (await self._details(unit)).started_at > before.started_at
+        return result if has_started or not now.condition_met else None
 
     async def _find_fault(self, action: ServiceAction, unit: str, job_result: str) -> _Verdict | None:
         """Why the unit is not as the action should leave it. systemd may call the job done nevertheless."""

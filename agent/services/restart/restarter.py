@@ -106,16 +106,17 @@ class Restarter:
 
     def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
         """Handle the end of a job of systemd, whoever has asked for it."""
-        self._stop_awaiting_job(name)
+        self.stop_awaiting_job(name)
         self.dependency_failures.on_job_ended(name, result, unit)
         self.wake.set()
 
     def on_disconnected(self) -> None:
         """Handle the loss of systemd's signals. An operator may stop a unit unnoticed now."""
         for name in list(self._awaiting_job):
-            self._stop_awaiting_job(name)
+            self.stop_awaiting_job(name)
 
-    def _stop_awaiting_job(self, name: str) -> None:
+    def stop_awaiting_job(self, name: str) -> None:
+        """Expect no job for a restart that has begun. If the unit is inactive, it then counts as stopped."""
         unit = self._find(name)
         if name in self._awaiting_job and unit is not None and unit.active_state == "inactive":
             self._down_since.pop(name, None)

@@ -264,6 +264,15 @@ class FakeSystemd:
     def _call_RestartUnit(self, _: str, name: str, _mode: str) -> tuple[str, list[Any]]:
         return "o", [self._queue("RestartUnit", name)]
 
+    def _call_TryRestartUnit(self, _: str, name: str, _mode: str) -> tuple[str, list[Any]]:
+        self._permit("TryRestartUnit", name)
+        if self._load(name).active_state == "active":
+            return "o", [self._queue("RestartUnit", name)]
+        number = next(self._numbers)
+        path = f"{ROOT}/job/{number}"
+        self._signal("JobRemoved", "uoss", [number, path, name, "done"])
+        return "o", [path]
+
     def _call_ReloadUnit(self, _: str, name: str, _mode: str) -> tuple[str, list[Any]]:
         return "o", [self._queue("ReloadUnit", name)]
 
