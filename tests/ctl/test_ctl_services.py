@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from dataclasses import replace
 from pathlib import Path
@@ -18,7 +19,7 @@ from agent.services.state.row import to_service
 from agent.systemd.units import Unit
 from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2, service_of_0_2
 from tests.support.ctl.running import FAILED_UNIT, STOPPED_UNIT, TWO, acted, ctl, service, service_details
-from tests.support.ctl.scripted_agent import Answers, ok, refused, restarting, scripted
+from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import on_screen
 
 JOURNAL = "GET /head/services/journal?services=dns.service&lines=10&follow=0"
@@ -194,3 +195,14 @@ def test_the_words_and_fields_of_a_newer_agent_are_no_fault(tmp_path: Path) -> N
     with scripted(tmp_path, {"GET /head/services": ok([row])}) as agent:
         lines = on_screen(agent.socket, "services")
     assert (lines[1].split()[1], lines[-1]) == ("dozing", "dns: it dozes")
+
+
+@pytest.mark.parametrize(("restarts", "status", "ended"), [(2, ExitStatus.OK, None), (3, ExitStatus.DEGRADED, ["dns"])])
+def test_a_restart_by_systemd_after_a_reload_is_degraded(tmp_path, restarts, status, ended):
+    answers = {
+        "POST /head/services": ok([acted(service("dns"), "reload")]),
+        "GET /head/services": in_turn(ok([service("dns", restarts=2)]), ok([service("dns", restarts=restarts)])),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--json", "services", "reload", "dns", "--settle", "0")
+    assert (done.returncode, json.loads(done.stdout)[0].get("ended")) == (status, ended)

@@ -68,6 +68,21 @@ def test_a_reload_was_a_success_and_ended_the_daemon(units: UnitFiles) -> None:
     assert (status in (1, 3), result["status"]) == (True, "down")
 
 
+@pytest.mark.parametrize("action", ["reload", "restart", "start"])
+def test_a_crash_was_hidden_because_systemd_restarted_the_daemon(units, action):
+    name = f"clusterware-{action}"
+    program = f"until rm /run/{name} 2>/dev/null; do sleep 0.1; done; sleep 0.5; exit 1"
+    hook = "ExecReload" if action == "reload" else "ExecStopPost"
+    once = f"mkdir /run/{name}.once && touch /run/{name}"
+    units.run(name, f"ExecStart=sh -c '{program}'\n{hook}=-sh -c '{once}'\nRestart=always\n")
+    if action == "start":
+        units.head.systemctl("stop", name)
+
+    status, result = services(units, action, name, *_WATCH)
+
+    assert (status, result.get("ended")) in ((3, [name]), (1, None))
+
+
 def test_a_service_was_reloading_for_ever(units: UnitFiles) -> None:
     """systemd/systemd#37515: it announces a reload and never its end. systemd's time limit changes nothing."""
     script = 'trap "systemd-notify RELOADING=1" HUP; systemd-notify --ready; while :; do sleep 0.1; done'

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from argparse import ArgumentParser, Namespace
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -95,9 +96,11 @@ def run_action(arguments: Namespace) -> CommandResult:
     words = f"{action},{_ACTIONS[action]}" if arguments.now else action
     doing = f"{action} {', '.join(arguments.service)}"
     body = ServicesRequest(words, arguments.service)
+    # A start or a restart resets systemd's count, and a reload does not.
+    restarts = _count_restarts(arguments, doing) if action == "reload" else {}
     with explain_patterns(arguments.agent, arguments.service, doing):
         data = request(arguments.agent, CHANGE_SERVICES, body, doing=doing, partial=(502, 504)).raw_data
-    down_again = _find_down_again(arguments, data)
+    down_again = _find_down_again(arguments, data, restarts)
     _add_last_lines(arguments, [service for service in data if service["name"] in down_again])
     steps = [(service, step) for service in to_results(data) for step in service.actions]
     results = {step.result for service, step in steps if not service.left_out}
@@ -130,7 +133,13 @@ def _may_have_logged(service: ServiceResult, step: ActionResult) -> bool:
     return not is_refused and step.action not in ("enable", "disable")
 
 
-def _find_down_again(arguments: Namespace, data: list[dict[str, Any]]) -> list[str]:
+def _count_restarts(arguments: Namespace, doing: str) -> dict[str, int]:
+    """Return how often systemd has restarted each service."""
+    rows = map(to_service, request(arguments.agent, LIST_SERVICES, doing=doing).raw_data)
+    return {row.name: row.restarts for row in rows}
+
+
+def _find_down_again(arguments: Namespace, data: list[dict[str, Any]], restarts: Mapping[str, int]) -> list[str]:
     """Return the services that ended soon after a successful action, and give all in `data` their present state."""
     given = {service["name"]: service for service in data}
     watched = {service.name: service for service in decode(data, list[ServiceResult]) if _is_watched(service)}
@@ -147,10 +156,13 @@ def _find_down_again(arguments: Namespace, data: list[dict[str, Any]]) -> list[s
     reached = {name: service for service in watched.values() for name in service.actions[-1].affected}
     for row in current:
         if service := watched.get(row["name"]):
-            ended += [row["name"]] * _has_ended(service, row)
+            ended += [row["name"]] * _has_ended(service, row, restarts)
             given[service.name].update({name: row[name] for name in _PRESENT_FIELDS if name in row})
         elif service := reached.get(row["name"]):
-            ended += [row["name"]] * _has_ended(structs.replace(service, status="down"), row)
+            ended += [row["name"]] * _has_ended(structs.replace(service, status="down"), row, restarts)
+    for service in watched.values():
+        if names := [name for name in (service.name, *service.actions[-1].affected) if name in ended]:
+            given[service.name]["ended"] = names
     return ended
 
 
@@ -168,12 +180,12 @@ def _is_watched(service: ServiceResult) -> bool:
     return is_new and step.action in _WATCHED_ACTIONS and step.result == "done" and service.name != AGENT_UNIT
 
 
-def _has_ended(service: ServiceResult, given: dict[str, Any]) -> bool:
+def _has_ended(service: ServiceResult, given: dict[str, Any], restarts: Mapping[str, int]) -> bool:
     """Compare the result of an action with the present row. A service that did its work and ended is fine."""
     row = to_service(given)
     if not has_state(given):
         return row.active_state in ("failed", "activating")
-    was_started_again = row.restarts > 0 and service.actions[-1].action != "reload"  # A start resets it.
+    was_started_again = row.restarts > restarts.get(row.name, 0)
     has_stopped = row.state == "stopped" and (service.status == "up" or row.should_run)
     return was_started_again or has_stopped or row.state in ("failed", "crashing", "no-process")
 
