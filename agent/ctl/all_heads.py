@@ -99,6 +99,8 @@ def merge_results(results: Mapping[str, Outcome], labels: Mapping[str, str]) -> 
             print_error(label, result)
             continue
         data[uid] = {"ok": True, "data": result.data, "changed": bool(result.changed)}
+        if result.exit_status is not ExitStatus.OK:
+            data[uid]["exit_status"] = int(result.exit_status)
         if result.rows:
             columns = ("head", *result.columns)
         rows += [(label, *row) for row in result.rows]

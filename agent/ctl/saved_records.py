@@ -16,6 +16,7 @@ from agent.ctl.agent_client import request
 from agent.ctl.display.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Prose
+from agent.database.packed_backups import describe_packed
 from agent.database.wire import LOAD_RECORDS, PLAN_LOAD, SAVE_RECORDS, ObjectChange
 
 _TIMEOUT = 900.0
@@ -82,6 +83,7 @@ def _format_amounts(amounts: Mapping[str, int]) -> str:
 def _read(path: str) -> dict[str, Any]:
     """Return the document in a file. It may be in the envelope of GET /database/records."""
     advice = "Give a file that `database save` wrote"
+    content = b""
     try:
         with open(sys.stdin.fileno() if path == "-" else path, "rb", closefd=path != "-") as file:
             content = file.read()
@@ -92,6 +94,8 @@ def _read(path: str) -> dict[str, Any]:
     except OSError as err:
         raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None
     except (ValueError, RecursionError) as err:
+        if path != "-" and (packed := describe_packed(path, content, "load")):
+            raise CliError(Message("cannot load {}: {}", path, packed), ExitStatus.USAGE) from None
         raise CliError(f"cannot load {path}: it is not JSON ({err}). {advice}", ExitStatus.USAGE) from None
     if isinstance(saved, dict) and saved.get("success"):
         saved = saved.get("data")

@@ -19,7 +19,7 @@ from agent.base.exclusion import Claim, Exclusion
 from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
-from agent.database.packed_backups import describe_packed
+from agent.database.packed_backups import describe_non_backup
 from agent.database.wire import RestorePlan, RestoreResult
 from agent.files.references.roots.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
@@ -195,8 +195,8 @@ class BackupManager:
                 await self._get(name)
                 yield directory.path / name
                 return
-            if packed := describe_packed(name, content):
-                raise InvalidValue(Message("cannot read this backup: {}", packed))
+            if problem := describe_non_backup(name, content):
+                raise InvalidValue(Message("cannot read this backup: {}", problem))
             try:
                 await self._disks.backup.attempt(f"restore {name}", partial(directory.write_unfinished, content))
                 yield directory.unfinished_path

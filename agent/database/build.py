@@ -52,7 +52,8 @@ def build_maintenance(
     state_disk = StateDirectory(runtime.disks, state)
     schemas = {Kind.HEAD: HEADS, **object_schemas}
     backups = BackupManager(runtime.disks, store, state / "backups", live, clock, registry.load)
-    cleaner = DatabaseCleaner(store, LeftoverCleaner(files.service, files.references), backups, lock, live, clock)
+    leftovers = LeftoverCleaner(files.service, files.references)
+    cleaner = DatabaseCleaner(store, leftovers, backups, lock, live, clock, lambda: registry.is_witness)
     transfer = RecordTransfer(
         store, schemas, backups, registry.self_uid, clock, files.service.missing, lambda: live.config.boot_url
     )

@@ -5,32 +5,16 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from enum import StrEnum
 
 import msgspec
 from msgspec import Struct
 
 from agent.base.formatting import rfc3339
-from agent.database.wire import CleanAction
+from agent.database.wire import CleanAction, CleanKind
 from agent.files.file_store import Leftover
 from agent.records.backup_directory import backup_name, select_surplus
 from agent.records.record import Kind, Record
 from agent.records.wire import Backup
-
-
-class CleanKind(StrEnum):
-    """The `kind` of an action in the API."""
-
-    TOKEN = "token"
-    VERDICT = "verdict"
-    UPLOAD = "upload"
-    TRASH = "trash"
-    BACKUP = "backup"
-    ENGINE = "engine"
-
-
-FILE_KINDS = frozenset((CleanKind.UPLOAD, CleanKind.TRASH))
-"""Files outside the database. They are removed first, because the new backup may need their space."""
 
 
 class PlanInput(Struct, frozen=True):
@@ -62,11 +46,6 @@ def plan_actions(state: PlanInput) -> list[CleanAction]:
         for leftover in state.leftovers
     ]
     return [*files, *_backup_actions(state, writes_backup=bool(changes)), *changes]
-
-
-def changes_database(actions: Sequence[CleanAction]) -> bool:
-    """Return whether these actions need a backup first."""
-    return any(action.kind not in (*FILE_KINDS, CleanKind.BACKUP) for action in actions)
 
 
 def digest(actions: Sequence[CleanAction]) -> str:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
 import structlog
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.base.environment import Clock
@@ -15,17 +16,22 @@ from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.clean_plan import (
-    FILE_KINDS,
-    CleanKind,
     PlanInput,
-    changes_database,
     digest,
     obsolete_reason,
     plan_actions,
 )
-from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedAction
+from agent.database.wire import (
+    FILE_KINDS,
+    CleanAction,
+    CleanKind,
+    CleanPlan,
+    CleanResult,
+    SkippedAction,
+    changes_database,
+)
 from agent.files.file_log import FileEventCause, caused_by
-from agent.files.file_store import FileStoreCleaner, Leftover, LeftoverOutcomes
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStoreCleaner, Leftover, LeftoverOutcomes
 from agent.files.objects.links import find_broken_links, to_finding
 from agent.files.references.texts.question import one_question
 from agent.records.backup_directory import select_surplus
@@ -66,7 +72,9 @@ class DatabaseCleaner:
         lock: MaintenanceLock,
         live: LiveConfig,
         clock: Clock,
+        is_witness: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_witness = is_witness
         self._store = store
         self._file_cleaner = file_cleaner
         self._backups = backups
@@ -78,7 +86,7 @@ class DatabaseCleaner:
 
     async def plan(self) -> CleanPlan:
         """Return what a clean would do now. Raises Unavailable."""
-        leftovers, findings = await self._inspect_files()
+        leftovers, findings, store_error = await self._inspect_files()
         tokens, verdicts = await self._store.list_records(Kind.TOKEN), await self._store.list_records(Kind.VERDICT)
         state = PlanInput(
             now=self._clock.now(),
@@ -95,7 +103,7 @@ class DatabaseCleaner:
         actions = plan_actions(state)
         freed = sum(action.bytes or 0 for action in actions)
         totals = {"actions": len(actions), "bytes": freed, "findings": len(findings)}
-        return CleanPlan(digest(actions), actions, findings[:MAX_FINDINGS], totals)
+        return CleanPlan(digest(actions), actions, findings[:MAX_FINDINGS], totals, store_error or UNSET)
 
     async def clean(self, expected: str | None = None) -> CleanResult:
         """Perform the plan. With `expected`, only if that is still the plan's digest.
@@ -175,16 +183,19 @@ class DatabaseCleaner:
         except Unavailable:
             return []  # The files that this clean removes may free enough space.
 
-    async def _inspect_files(self) -> tuple[list[Leftover], list[RecordFinding]]:
-        """Return the leftovers in the file store, and the dangling references. Works without the file store."""
+    async def _inspect_files(self) -> tuple[list[Leftover], list[RecordFinding], str | None]:
+        """Return the leftovers in the file store, the dangling references, and the error of the store."""
         objects = [record for kind in OBJECT_KINDS for record in await self._store.list_records(kind)]
         findings = [to_finding(link) for link in find_broken_links(objects)]
         try:
             leftovers = await self._file_cleaner.list_leftovers()
             missing = await self._file_cleaner.check_files(objects)
         except Unavailable as err:
-            return [], [*findings, RecordFinding("store", "", "", "files", f"the file store is left out: {err.reason}")]
-        return leftovers, [*findings, *missing]
+            findings.append(RecordFinding("store", "", "", "files", f"the file store is left out: {err.reason}"))
+            # Files that may be needed stay by design, and a witness has no file store.
+            is_expected = err.code == REFERENCES_UNKNOWN or self._is_witness()
+            return [], findings, None if is_expected else err.reason
+        return leftovers, [*findings, *missing], None
 
     async def _perform(self, action: CleanAction, state: _CleanState, lock: RenewableLock) -> int | None:
         """Check an action again, and perform it. Returns the bytes freed, None if unknown."""
@@ -220,5 +231,12 @@ class DatabaseCleaner:
 
 def _clean_result(plan: CleanPlan, state: _CleanState) -> CleanResult:
     return CleanResult(
-        plan.plan, plan.actions, plan.findings, plan.totals, state.performed, state.skipped, state.backup
+        plan.plan,
+        plan.actions,
+        plan.findings,
+        plan.totals,
+        state.performed,
+        state.skipped,
+        state.backup,
+        plan.store_error,
     )

@@ -16,7 +16,7 @@ from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.base.formatting import format_bytes
 from agent.base.forms import normalize_uid
 from agent.database.object_changes import compare_objects
-from agent.database.wire import LoadPlan, SavedRecord, SavedRecords
+from agent.database.wire import FORMAT, LoadPlan, SavedRecord, SavedRecords
 from agent.files.objects.links import Target, pin_links
 from agent.images.references.use_marks import build_change_traces
 from agent.images.rollback.points import build_point
@@ -26,7 +26,7 @@ from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema, summarize_faults
 from agent.records.record_store import ABSENT, Put, split_into_commits
 
-FORMAT, VERSION = "clusterware-head-agent/records", 1
+VERSION = 1
 
 _MAX_ERRORS = 1000
 _MAX_OBJECT_BYTES = 2**20

@@ -14,9 +14,9 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.formatting import rfc3339
 from agent.database.backups import BackupManager
-from agent.database.load_plan import FORMAT, VERSION, Change, Schemas, plan_load
+from agent.database.load_plan import VERSION, Change, Schemas, plan_load
 from agent.database.object_changes import read_objects
-from agent.database.wire import LoadPlan, LoadResult, SavedRecord, SavedRecords
+from agent.database.wire import FORMAT, LoadPlan, LoadResult, SavedRecord, SavedRecords
 from agent.files.missing_files import MissingFiles
 from agent.images.validation.change_warnings import new_files, warn_about_file
 from agent.records.cluster_records import CLUSTER_RECORD_UID

@@ -2,15 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from enum import StrEnum
 from typing import Any, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from agent.base.advice import AdviceStep
 from agent.base.endpoint import Endpoint
 from agent.base.progress import Progress
 from agent.records.record import RecordFinding
 from agent.records.wire import Backup
+
+FORMAT = "clusterware-head-agent/records"
+"""The `format` of saved records."""
+
+
+class CleanKind(StrEnum):
+    """The `kind` of an action in the API."""
+
+    TOKEN = "token"
+    VERDICT = "verdict"
+    UPLOAD = "upload"
+    TRASH = "trash"
+    BACKUP = "backup"
+    ENGINE = "engine"
+
+
+FILE_KINDS = frozenset((CleanKind.UPLOAD, CleanKind.TRASH))
+"""Files outside the database. They are removed first, because the new backup may need their space."""
 
 
 class CleanAction(Struct, frozen=True):
@@ -23,6 +43,11 @@ class CleanAction(Struct, frozen=True):
     bytes: int | None = None
 
 
+def changes_database(actions: Sequence[CleanAction]) -> bool:
+    """Return whether these actions need a backup first."""
+    return any(action.kind not in (*FILE_KINDS, CleanKind.BACKUP) for action in actions)
+
+
 class CleanPlan(Struct, frozen=True):
     """The response of GET /database/clean. `plan` is the digest of the actions."""
 
@@ -30,6 +55,8 @@ class CleanPlan(Struct, frozen=True):
     actions: list[CleanAction]
     findings: list[RecordFinding]
     totals: dict[str, int]
+    store_error: str | UnsetType = UNSET
+    """Only if an error keeps the file store out of the clean."""
 
 
 class SkippedAction(Struct, frozen=True):
@@ -51,6 +78,7 @@ class CleanResult(Struct, frozen=True):
     performed: list[CleanAction]
     skipped: list[SkippedAction]
     backup: Backup | None
+    store_error: str | UnsetType = UNSET
 
 
 class CheckResult(Struct, frozen=True):

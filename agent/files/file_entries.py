@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from enum import Enum, auto
 
 from msgspec import Struct
 
@@ -17,11 +18,18 @@ class Obstacle(Struct, frozen=True):
     """Why the agent cannot read or move a file. `text` continues a sentence that begins with the filename."""
 
     text: Text
+    is_error: bool = False
+    """An error or a missing right is in the way. False if the file is needed, protected, changed or gone."""
 
     @classmethod
-    def with_command(cls, problem: Text, remedy: Command) -> Obstacle:
+    def error(cls, text: Text) -> Obstacle:
+        """Return an obstacle that makes an operation fail."""
+        return cls(text, is_error=True)
+
+    @classmethod
+    def with_command(cls, problem: Text, remedy: Command, *, is_error: bool = True) -> Obstacle:
         """Return an obstacle that ends with the command which removes it, or shows its cause."""
-        return cls(Message("{}. Run: {}", problem, remedy))
+        return cls(Message("{}. Run: {}", problem, remedy), is_error)
 
     @property
     def message(self) -> Message:
@@ -73,6 +81,15 @@ class FileContent(Struct, frozen=True):
     shared_extents: tuple[Extent, ...] = ()
 
 
+class SlotAccess(Enum):
+    """Whether the agent may take files out of a directory of the trash."""
+
+    WRITABLE = auto()
+    READ_ONLY = auto()
+    FOREIGN = auto()
+    """It may not, and another user owns the directory."""
+
+
 class TrashedFile(Struct, frozen=True):
     """A file in the trash. `deleted_at` is nanoseconds by the file system's clock."""
 
@@ -82,6 +99,7 @@ class TrashedFile(Struct, frozen=True):
     """Bytes that the disk gets back when the file is deleted. 0 for further names of the same file."""
     deleted_at: int
     inode: int
+    access: SlotAccess = SlotAccess.WRITABLE
 
 
 def format_timestamp(nanoseconds: int) -> str:

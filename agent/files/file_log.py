@@ -6,7 +6,7 @@ The thread that changes the disk records each file. So a request that fails or i
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum, StrEnum, auto
@@ -14,6 +14,7 @@ from time import monotonic
 
 import structlog
 
+from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
 from agent.log.journald import MAX_VALUES, Uncut
 from agent.log.setup import CALLER
@@ -24,6 +25,8 @@ _MAX_LINE_BYTES = 32 * 1024
 """The bytes of the names in one line. MESSAGE repeats them, at worst five times as long, in a datagram of 208 KiB."""
 _FLUSH_INTERVAL = 1.0
 """Seconds between two lines that are not full. By default, journald drops all beyond 10,000 lines in 30 s."""
+_MAX_EXAMPLES = 10
+"""The errors that one operation logs, and the names in each line."""
 
 
 class Change(Enum):
@@ -56,7 +59,7 @@ class _Operation:
     """The names that one operation has not logged yet. The event loop and the store's threads share it."""
 
     def __init__(self, cause: FileEventCause) -> None:
-        self._cause = cause
+        self.cause = cause
         self._lock = threading.Lock()
         self._change = Change.TRASHED
         self._names: list[Uncut] = []
@@ -96,7 +99,7 @@ class _Operation:
         names = self._names
         self._names = []
         self._bytes = 0
-        cause = self._cause.value
+        cause = self.cause.value
         caller = CALLER.get()
         match self._change:
             case Change.TRASHED:
@@ -137,3 +140,21 @@ def flush_if_due() -> None:
     """Log the recorded names, unless the operation goes on and has just logged a line."""
     if operation := _OPERATION.get():
         operation.flush_if_due()
+
+
+def log_failures(action: str, failures: Iterable[tuple[str, Text]]) -> None:
+    """Log pairs of a filename and the error that has prevented `action`: one line for each error."""
+    by_reason: dict[str, list[str]] = {}
+    for filename, error in failures:
+        by_reason.setdefault(str(error), []).append(filename)
+    operation = _OPERATION.get()
+    cause = operation.cause if operation else FileEventCause.UNKNOWN
+    for reason, names in list(by_reason.items())[:_MAX_EXAMPLES]:
+        log.warning(
+            "Files cannot be moved or deleted",
+            action=action,
+            cause=cause.value,
+            reason=reason,
+            files=len(names),
+            filename=[escape_non_utf8(name) for name in names[:_MAX_EXAMPLES]],
+        )

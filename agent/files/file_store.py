@@ -170,11 +170,11 @@ class FileStore(Protocol):
         """List the files in the trash, the oldest first."""
         ...
 
-    async def restore(self, files: Sequence[TrashedFile]) -> Sequence[Text | None]:
+    async def restore(self, files: Sequence[TrashedFile]) -> Sequence[Obstacle | None]:
         """Move each file back to its place, but never over another file. Return None or the reason for each."""
         ...
 
-    async def purge(self, files: Sequence[TrashedFile]) -> Sequence[Text | None]:
+    async def purge(self, files: Sequence[TrashedFile]) -> Sequence[Obstacle | None]:
         """Delete each file from the trash. Return None or the reason for each."""
         ...
 

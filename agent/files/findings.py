@@ -18,7 +18,10 @@ from agent.config import LiveConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import OPEN_FILES_CHECK, Finding, FindingAction, as_item, failed, ok, warning
 from agent.doctor.wire import ScanLine, StoreLine
+from agent.files.disk.trash_directory import TRASH_NAME, chown_command
+from agent.files.file_entries import SlotAccess
 from agent.files.objects.links import NOUNS
+from agent.files.paths import escape_non_utf8
 from agent.files.platform.client import PlatformClient, token_command
 from agent.files.platform.objects import PlatformObjects
 from agent.files.trash.service import explain_unanswered
@@ -110,16 +113,22 @@ async def _examine_disk(
     settings, trash = live.config.files, files.trash
     try:
         usage, trashed = await files.disk_usage(), await trash.list_files()
+        failures = await files.failures.list_lasting(
+            [file for file in trashed if file.access is not SlotAccess.FOREIGN]
+        )
     except Unavailable as err:
         return DoctorCheckResult([], is_complete=False) if is_witness() else not_known(err.message)
     size = sum(file.size for file in trashed)
     oldest = clock.now().timestamp() - trashed[0].deleted_at / 1e9 if trashed else 0.0
-    findings = [
-        check_disk("file store", usage, _STORE_DISK_TODO, settings.trash_watermark),
-        check_trash(
-            len(trashed), size, oldest, settings.trash_ttl, trash.expiry_blocked_reason, trash.expiry_waits_for
-        ),
-    ]
+    findings = [check_disk("file store", usage, _STORE_DISK_TODO, settings.trash_watermark), *check_failures(failures)]
+    if any(file.access is SlotAccess.FOREIGN for file in trashed):
+        findings.append(describe_foreign_trash(str(settings.root / TRASH_NAME)))
+    elif not trashed or trashed[0].filename not in failures:  # Otherwise that error is why the trash is overdue.
+        findings.append(
+            check_trash(
+                len(trashed), size, oldest, settings.trash_ttl, trash.expiry_blocked_reason, trash.expiry_waits_for
+            )
+        )
     if not files.has_reliable_leases:
         findings.append(describe_store_without_leases(settings.min_age))
     totals, scan = files.totals, None
@@ -246,6 +255,25 @@ def check_disk(subject: str, usage: DiskUsage, todo: Text, watermark: float = NE
     if usage.inodes_used_percent > NEARLY_FULL_PERCENT:
         return warning("disk", subject, f"the disk has few inodes left: {inodes}", todo, cause="inodes-nearly-full")
     return ok("disk", subject, space)
+
+
+def check_failures(reasons: Mapping[str, Text]) -> list[Finding]:
+    """Report the files that an error has kept in the store or in the trash. `reasons` is by filename."""
+    if not reasons:
+        return []
+    names = [escape_non_utf8(name) for name in sorted(reasons)]
+    detail = Message("cannot move or delete {}: {}", join_some(names[:1], total=len(names)), reasons[min(reasons)])
+    todo = Message(
+        "fix this, then repeat the command. To see all errors: {}", ctl("logs", "--priority", "warning", root=True)
+    )
+    return [warning("file operations", STORE, detail, todo, cause="file-operation-failed", items=names)]
+
+
+def describe_foreign_trash(path: str) -> Finding:
+    """Report a trash with files in a directory of another user."""
+    chown = chown_command(path)
+    detail = "another user owns the trash, so the agent has no permission to delete or restore its files"
+    return warning("trash", STORE, detail, Message("run `{}`", chown), cause="trash-foreign", command=chown)
 
 
 def check_trash(

@@ -22,6 +22,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from agent.base.advice import Text
 from agent.files.file_entries import FileStat
 from agent.files.objects.links import NOUNS, Link, label
@@ -70,6 +72,11 @@ def keep_reason(file: FileStat, now: int, min_age: float) -> Text | None:
     if age < min_age:
         return f"is only {int(age)} s old: files.min_age is {min_age:g} s"
     return None
+
+
+def is_only_blocked(file: FileStat, now: int, min_age: float) -> bool:
+    """Return whether `keep_reason` has no other reason than that the agent cannot move the file."""
+    return file.obstacle is not None and keep_reason(replace(file, obstacle=None), now, min_age) is None
 
 
 def untraced_reason(filename: str, kind: str, untraced: Sequence[Link]) -> str | None:

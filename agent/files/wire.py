@@ -39,13 +39,15 @@ class KeptFile(Struct, frozen=True):
     field: str | UnsetType = UNSET
     steps: tuple[AdviceStep, ...] | UnsetType = UNSET
     """`reason` as data, if it has a command or a path."""
+    failed: bool | UnsetType = UNSET
+    """True if an error keeps the file. Absent if it is needed, young or protected."""
 
     @classmethod
-    def of(cls, filename: str, reason: Text, size: int | None = None) -> KeptFile:
+    def of(cls, filename: str, reason: Text, size: int | None = None, *, failed: bool = False) -> KeptFile:
         """Return a kept file with the command and the steps of its reason."""
         message = Message.of(reason)
         line = str(message.commands[0]) if message.commands else None
-        return cls(filename, str(message), size, line, steps=steps_of(message) or UNSET)
+        return cls(filename, str(message), size, line, steps=steps_of(message) or UNSET, failed=failed or UNSET)
 
     @property
     def message(self) -> Message:

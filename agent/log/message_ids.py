@@ -70,6 +70,7 @@ MESSAGE_IDS = {
     "File repaired: the copy that differed is in the trash": "21add74da2c842b68911512c94b95ec1",
     "File restored: an object refers to it": "ddbd3c97fef05bb9b84d18a190dc8e3b",
     "File store is on a file system where the agent may not notice open files": "dba4df99a2ed5a0dae00f17ffe0a061e",
+    "Files cannot be moved or deleted": "2330c1cb8f4e4f4a9cf58a55d41ed559",
     "Files deleted permanently": "057b13a2b36d4ab1b9b49cf545e31c26",
     "Files moved out of the trash": "96b62f5d630945bd9447411c7b590ec4",
     "Files moved to the trash": "c577a3e560d247cd9e990f5523f13b04",

@@ -1,14 +1,16 @@
-"""`database save` replaces a file completely or not at all."""
+"""The files of `database save`."""
 
 from __future__ import annotations
 
 import errno
+import gzip
 import os
 from pathlib import Path
 
 import pytest
 
 from agent.ctl.result import ExitStatus
+from tests.support.agents.local_head import LocalHead
 from tests.support.ctl.running import ctl
 from tests.support.ctl.scripted_agent import ok, scripted
 
@@ -28,3 +30,16 @@ def test_a_save_that_fails_keeps_the_old_file_and_leaves_no_other(
     assert done.returncode == ExitStatus.FAILED
     assert "No space left on device" in done.stderr
     assert [file.read_text() for file in path.parent.iterdir()] == ["mine"]
+
+
+@pytest.mark.root
+async def test_a_file_of_the_wrong_kind_is_refused_with_the_right_command(tmp_path):
+    saved = tmp_path / "saved.json"
+    packed = tmp_path / "saved.json.gz"
+    async with LocalHead(tmp_path).running() as head:
+        await head.ctl("database", "save", str(saved))
+        packed.write_bytes(gzip.compress(saved.read_bytes()))
+        restored = await head.ctl("database", "restore", str(saved), "--yes")
+        loaded = await head.ctl("database", "load", str(packed), "--yes")
+    assert (restored.returncode, f"database load {saved}" in restored.stderr) == (ExitStatus.FAILED, True)
+    assert (loaded.returncode, f"database load {packed}.unpacked" in loaded.stderr) == (ExitStatus.USAGE, True)

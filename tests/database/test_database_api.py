@@ -11,7 +11,7 @@ from aiohttp import web
 from typing_extensions import override
 
 from agent.base.loops import Loops
-from agent.database.load_plan import FORMAT
+from agent.database.wire import FORMAT
 from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put

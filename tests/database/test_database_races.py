@@ -12,8 +12,7 @@ from typing_extensions import override
 from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.database.backups import BackupManager
-from agent.database.load_plan import FORMAT
-from agent.database.wire import SavedRecord, SavedRecords
+from agent.database.wire import FORMAT, SavedRecord, SavedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup

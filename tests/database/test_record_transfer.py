@@ -11,9 +11,8 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, InvalidValue
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.database.load_plan import FORMAT
 from agent.database.record_transfer import RecordTransfer
-from agent.database.wire import SavedRecord, SavedRecords
+from agent.database.wire import FORMAT, SavedRecord, SavedRecords
 from agent.files.references.roots.released_names import list_releases
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind

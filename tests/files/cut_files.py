@@ -32,10 +32,10 @@ class CutStore(LocalFileStore):
         return [await self._stepped(super(CutStore, self).move_to_trash([facts])) for facts in files]
 
     @override
-    async def restore(self, files: Sequence[TrashedFile]) -> list[str | None]:
+    async def restore(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         return [await self._stepped(super(CutStore, self).restore([file])) for file in files]
 
-    async def _stepped(self, work: Coroutine[Any, Any, list[str | None]]) -> str | None:
+    async def _stepped(self, work: Coroutine[Any, Any, list[Obstacle | None]]) -> str | None:
         try:
             self.step()
         except Cut:

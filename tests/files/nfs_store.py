@@ -13,6 +13,7 @@ from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.disk.stored_file import open_stored_file
+from agent.files.file_entries import Obstacle
 from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.ctl.running import ctl
 from tests.support.fakes.file_service import FilesSetup
@@ -80,7 +81,7 @@ async def expire(filename: str) -> None:
         setup = FilesSetup(files)
         assert await files.move_to_trash(await files.stat_files([filename])) == [None]
         (STORE / filename).write_text("second")
-        assert await files.restore(await files.list_trash()) == ["has a new file in its place"]
+        assert await files.restore(await files.list_trash()) == [Obstacle("has a new file in its place")]
         with (STORE / filename).open() as reader:
             assert await files.move_to_trash(await files.stat_files([filename])) == [None]
             for days, left in ((0, 2), (6, 2), (2, 0)):

@@ -65,14 +65,14 @@ async def test_files_of_another_quota_project_are_kept_with_the_command(root: Pa
     assert await files.move_to_trash(await files.stat_files(["old/before"])) == [None]
     run(f"chattr -p 7 {root} {root}/new")
     reasons = await files.restore(await files.list_trash())
-    assert [reason and str(reason).partition(".")[0] for reason in reasons] == [
+    assert [reason and reason.reason.partition(".")[0] for reason in reasons] == [
         "belongs to another quota project than its directory",
         "belongs to another quota project than its directory",
         None,
     ]
     for reason in reasons[:2]:
         assert reason is not None
-        run(str(*reason.commands))
+        run(str(*reason.message.commands))
     assert present(root) == {"old/before", "own", "new/own"}
 
 

@@ -95,7 +95,7 @@ async def test_a_file_that_changes_after_the_scan_is_not_listed_as_unused(file: 
 async def test_another_file_in_the_same_place_of_the_trash_is_not_deleted(file: Path, files: LocalFileStore) -> None:
     await files.move_to_trash(await files.stat_files([file.name]))
     (trashed,) = await files.list_trash()
-    assert await files.purge([replace(trashed, inode=trashed.inode + 1)]) == ["is not in the trash any more"]
+    assert await files.purge([replace(trashed, inode=trashed.inode + 1)]) == [Obstacle("is not in the trash any more")]
     assert await files.list_trash() == [trashed]
 
 

@@ -22,7 +22,7 @@ from agent.ctl.progress import show_progress
 from agent.ctl.recovery import describe_recovery, describe_source
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, Table, Variant, Verbatim, age
-from agent.database.packed_backups import describe_packed
+from agent.database.packed_backups import describe_non_backup
 from agent.database.wire import (
     CHECK_DATABASE,
     CLEAN,
@@ -39,6 +39,7 @@ from agent.database.wire import (
     CleanRequest,
     RestoreBackupRequest,
     RestorePlan,
+    changes_database,
 )
 from agent.heads.wire import LIST_HEADS
 from agent.records.wire import Backup
@@ -196,8 +197,8 @@ def _read_backup(path: str, doing: str) -> bytes:
         raise CliError(
             Message("cannot {}: {}. To list the backups: {}", doing, why, ctl("database", "backups"))
         ) from None
-    if packed := describe_packed(path, content):  # The agent would say so too, but it does not know the path.
-        raise CliError(Message("cannot {}: {}", doing, packed), code=InvalidValue.default_code)
+    if problem := describe_non_backup(path, content):  # The agent would say so too, but lacks the path.
+        raise CliError(Message("cannot {}: {}", doing, problem), code=InvalidValue.default_code)
     return content
 
 
@@ -219,7 +220,7 @@ def check(arguments: Namespace) -> CommandResult:
 
 
 def clean(arguments: Namespace) -> CommandResult:
-    """Clean the database as planned. Degraded if some actions were skipped."""
+    """Clean the database as planned. Degraded if some actions, or the file store, were skipped."""
     agent, doing = arguments.agent, "clean the database"
     reply = request(agent, PLAN_CLEAN, doing=doing)
     data = reply.data
@@ -230,11 +231,15 @@ def clean(arguments: Namespace) -> CommandResult:
     if (more := len(data.findings) - _MAX_LINES) > 0:
         lines.append(Message("and {} more findings. To list them: {}", more, ctl("database", "check")))
     if not data.actions:
-        lines.append("Nothing to do: the database is clean.")
+        lines.append("The file store was not cleaned." if data.store_error else "Nothing to do: the database is clean.")
         return CommandResult(
-            {**reply.raw_data, "performed": [], "skipped": [], "backup": None}, lines=lines, changed=False
+            {**reply.raw_data, "performed": [], "skipped": [], "backup": None},
+            lines=lines,
+            exit_status=degraded_if(data.store_error and not arguments.dry_run),
+            changed=False,
         )
-    lines.append(f"{_format_actions(data.actions)}, in this order, after a backup.")
+    after = ", after a backup" if changes_database(data.actions) else ""
+    lines.append(f"{_format_actions(data.actions)}, in this order{after}.")
     plan = CommandResult(
         reply.raw_data,
         ("action", "kind", "target", "size", Prose("reason")),
@@ -259,12 +264,14 @@ def clean(arguments: Namespace) -> CommandResult:
         cleaned = request(agent, CLEAN, body, doing=doing, timeout=_CLEAN_TIMEOUT)
     done = cleaned.data
     lines = [f"Skipped: {skip.action} {skip.target}: {skip.reason}" for skip in done.skipped]
+    if done.store_error:
+        lines.append(f"Skipped: the file store: {done.store_error}")
     backup = f"; the backup is {done.backup.name}" if done.backup else ""
     lines.append(f"Done: {_format_actions(done.performed)}{backup}.")
     return CommandResult(
         cleaned.raw_data,
         lines=lines,
-        exit_status=degraded_if(done.skipped),
+        exit_status=degraded_if(done.skipped or done.store_error),
         changed=bool(done.performed or done.backup),
     )
 

@@ -81,7 +81,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     restoration = add_command(commands, "restore", restore, summary, changes=True)
     restoration.add_argument("filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it")
     restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
-    summary = "Delete everything in the trash permanently, to free the space now"
+    summary = "Delete everything in the trash permanently; status 3 if an error keeps a file"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     emptying.add_argument("--force", action="store_true", help="do not check whether an object refers to the files")
@@ -100,7 +100,7 @@ def list_unused(arguments: Namespace) -> CommandResult:
 
 
 def remove(arguments: Namespace) -> CommandResult:
-    """Move files to the trash. Degraded if a named or a planned file stays."""
+    """Move files to the trash. Degraded if a named or a planned file stays, or if an error keeps an unused one."""
     doing = (
         f"remove {format_count(len(arguments.filename), 'file')}" if arguments.filename else "remove the unused files"
     )
@@ -115,6 +115,7 @@ def remove(arguments: Namespace) -> CommandResult:
         confirm(arguments, doing, plan)
         reply = _remove_confirmed(arguments, doing, reply)
     files, meta = _largest_first(reply.data), reply.meta
+    failed = any(file.failed for file in meta["kept"])
     lines = [about(f"Removed {file.filename}, {format_bytes(file.size)}") for file in files]
     lines += format_kept(meta, named=bool(arguments.filename))
     lines += format_dangling(meta, "now lead")
@@ -122,11 +123,14 @@ def remove(arguments: Namespace) -> CommandResult:
         undo, free = ctl("files", "restore", *operands(files[0].filename)), ctl("files", "empty-trash")
         lines.append(Message("In the trash: {}. To restore one: {}", _format_total(meta), undo))
         lines.append(Message("The space is freed when the trash expires. To free it now: {}", free))
+    elif failed:
+        lines.append("Nothing would be removed." if arguments.dry_run else "Nothing was removed.")
     elif not arguments.filename:
         lines.append("Nothing to remove.")
     stays = [file for file in meta["kept"] if arguments.filename or file.filename in due]
     data = {"removed": reply.raw_data, "kept": reply.raw_meta["kept"], **_select_details(reply, "dangling")}
-    return CommandResult(data, lines=lines, exit_status=degraded_if(stays), changed=bool(files))
+    status = degraded_if(stays or (failed and not arguments.dry_run))
+    return CommandResult(data, lines=lines, exit_status=status, changed=bool(files))
 
 
 def _remove_confirmed(arguments: Namespace, doing: str, shown: _Removal) -> _Removal:
@@ -281,7 +285,7 @@ def restore(arguments: Namespace) -> CommandResult:
 
 
 def empty_trash(arguments: Namespace) -> CommandResult:
-    """Delete everything in the trash permanently."""
+    """Delete everything in the trash permanently. Degraded if an error keeps a file."""
     shown = request(arguments.agent, LIST_TRASH, doing="list the trash")
     if not (files := shown.data):
         return CommandResult({"removed": []}, lines=["The trash is empty."], changed=False)
@@ -292,10 +296,16 @@ def empty_trash(arguments: Namespace) -> CommandResult:
     confirm(arguments, "empty the trash", plan, word="empty")
     replies = _empty_confirmed(arguments, shown)
     removed = [file for reply in replies for file in reply.raw_data]
-    kept = [file for reply in replies for file in decode(reply.envelope["kept"], list[KeptFile])]
+    raw_kept = [file for reply in replies for file in reply.envelope["kept"]]
+    kept = decode(raw_kept, list[KeptFile])
     lines = [f"Deleted permanently: {_format_sum(decode(removed, list[TrashEntry]))}."]
     lines += [about(f"Not removed: {file.filename}", file.message) for file in kept]
-    return CommandResult({"removed": removed}, lines=lines, changed=bool(removed))
+    data = {"removed": removed}
+    if kept:
+        data["kept"] = raw_kept
+    return CommandResult(
+        data, lines=lines, exit_status=degraded_if(any(file.failed for file in kept)), changed=bool(removed)
+    )
 
 
 def _empty_confirmed(

@@ -85,8 +85,10 @@ def _format_groups(groups: Sequence[KeptGroup]) -> list[Line]:
 
 
 def _format_reasons(label: str, files: list[KeptFile], total: int) -> list[Line]:
-    """Return a line for each of the first files: first those with a command that helps, then the largest."""
-    first = sorted(files, key=lambda file: (not file.command, -(file.size or 0), file.filename))[:_MAX_REASONS]
+    """Return a line for each of the first files: failures, then those with a command that helps, then the largest."""
+    first = sorted(files, key=lambda file: (not file.failed, not file.command, -(file.size or 0), file.filename))[
+        :_MAX_REASONS
+    ]
     lines = []
     for file in first:
         size = f", {format_bytes(file.size)}" if file.size else ""

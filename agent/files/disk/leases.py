@@ -68,7 +68,7 @@ class Lease:
             if err.errno == errno.EAGAIN:
                 raise FileNotMovable(IN_USE) from err
             reason = f"counts as in use, since the kernel refuses a lease: {os.strerror(err.errno or 0)}"
-            raise FileNotMovable(Obstacle(reason)) from err
+            raise FileNotMovable(Obstacle.error(reason)) from err
         return self
 
     def __exit__(
@@ -134,7 +134,7 @@ def _open_problem(store: StoreRoot, filename: str, err: OSError) -> Obstacle:
             directory, name = store.open_parent(filename)
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
             return read_problem(store.full_path(filename), status, store.group)
-    return Obstacle(f"cannot be opened: {err.strerror}")
+    return Obstacle.error(f"cannot be opened: {err.strerror}")
 
 
 def is_unchanged(status: os.stat_result, file: FileStat) -> bool:

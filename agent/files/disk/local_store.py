@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from agent.base.advice import Message, Text, command, ctl
+from agent.base.advice import Message, command, ctl
 from agent.base.disk_usage import DiskUsage, read_disk_usage
 from agent.base.disks import Disks
 from agent.base.errors import Unavailable
@@ -39,9 +39,10 @@ from agent.files.disk.trash_directory import (
     TRASH_NAME,
     ForeignTrashError,
     TrashDirectory,
+    chown_command,
     path_in_trash,
 )
-from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
+from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, SlotAccess, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.files.file_store import FileVersion, PathStatus, ScanResult, SelectFiles, select_all
 
@@ -49,6 +50,7 @@ T = TypeVar("T")
 
 _NOT_FOUND_ERRORS = (*REMOVED_ERRORS, errno.ESTALE, errno.ENAMETOOLONG, errno.EACCES)
 """ESTALE: another client of NFS has removed the file."""
+_LEFT_TRASH = Obstacle("is not in the trash any more")
 
 
 class LocalFileStore:
@@ -193,11 +195,11 @@ class LocalFileStore:
 
         return await self._with_root(work)
 
-    async def restore(self, files: Sequence[TrashedFile]) -> list[Text | None]:
+    async def restore(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         """Move each file back to its place."""
         return await self._for_each_trashed(files, TrashDirectory.restore)
 
-    async def purge(self, files: Sequence[TrashedFile]) -> list[Text | None]:
+    async def purge(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         """Delete each file from the trash."""
         return await self._for_each_trashed(files, TrashDirectory.delete)
 
@@ -207,10 +209,10 @@ class LocalFileStore:
 
     async def _for_each_trashed(
         self, files: Sequence[TrashedFile], act: Callable[[TrashDirectory, str, str], None]
-    ) -> list[Text | None]:
+    ) -> list[Obstacle | None]:
         """Call `act` with the trash and the slot and name of each file. Returns None or the reason for each."""
 
-        def work(store: StoreRoot) -> list[Text | None]:
+        def work(store: StoreRoot) -> list[Obstacle | None]:
             with TrashDirectory(store) as trash:
                 return [_act_on_trashed(store, trash, file, act) for file in files]
 
@@ -259,7 +261,7 @@ def _inspect_file(store: StoreRoot, file: FileStat) -> FileInspection:
     except FileNotMovable as err:
         return FileInspection(err.obstacle, OTHER_KIND)
     except OSError as err:
-        return FileInspection(Obstacle(f"cannot be read: {err.strerror}"), OTHER_KIND)
+        return FileInspection(Obstacle.error(f"cannot be read: {err.strerror}"), OTHER_KIND)
 
 
 def _describe_file(store: StoreRoot, filename: str) -> FileContent:
@@ -307,24 +309,27 @@ def _move_to_trash(store: StoreRoot, trash: TrashDirectory, file: FileStat, ctim
         reason = f"cannot be moved to the trash: {err.strerror}"
         if err.errno in DISK_FULL_ERRORS:
             return Obstacle.with_command(reason, ctl("files", "empty-trash"))
-        return Obstacle(reason)
+        return Obstacle.error(reason)
 
 
 def _act_on_trashed(
     store: StoreRoot, trash: TrashDirectory, file: TrashedFile, act: Callable[[TrashDirectory, str, str], None]
-) -> Text | None:
+) -> Obstacle | None:
     try:
         if trash.read_inode(file.slot, file.filename) != file.inode:
-            return "is not in the trash any more"
+            return _LEFT_TRASH
         act(trash, file.slot, file.filename)
     except FileExistsError:
-        return "has a new file in its place"
+        return Obstacle("has a new file in its place")
     except FileNotFoundError:
-        return "is not in the trash any more"
+        return _LEFT_TRASH
     except OSError as err:
         if err.errno == errno.EXDEV:
             source = store.full_path(f"{TRASH_NAME}/{path_in_trash(file.slot, file.filename)}")
             move = command("mv", source, store.full_path(file.filename), root=True)
-            return Message("belongs to another quota project than its directory. Run: {}", move)
-        return f"cannot be taken out of the trash: {err.strerror}"
+            return Obstacle.with_command("belongs to another quota project than its directory", move)
+        reason = f"cannot be taken out of the trash: {err.strerror}"
+        if file.access is SlotAccess.FOREIGN:
+            return Obstacle.with_command(reason, chown_command(store.full_path(TRASH_NAME)))
+        return Obstacle.error(reason)
     return None

@@ -31,10 +31,15 @@ def read_problem(path: str, status: os.stat_result, group: int) -> Obstacle:
 
 def attribute_problem(attributes: InodeAttributes, path: str) -> Obstacle | None:
     """Return the attribute that forbids to move a file, or to move files out of a directory."""
+    # An administrator sets these on a file to protect it, so they are no error.
     if attributes.immutable:
-        return Obstacle.with_command("has the immutable attribute", command("chattr", "-i", path, root=True))
+        return Obstacle.with_command(
+            "has the immutable attribute", command("chattr", "-i", path, root=True), is_error=False
+        )
     if attributes.append_only:
-        return Obstacle.with_command("has the append-only attribute", command("chattr", "-a", path, root=True))
+        return Obstacle.with_command(
+            "has the append-only attribute", command("chattr", "-a", path, root=True), is_error=False
+        )
     return None
 
 
@@ -63,7 +68,7 @@ class MoveRights(Struct, frozen=True):
             grant = _grant_command(rights, path, status, group)
             problem = Obstacle.with_command(f"is not writable for group {_group_name(group)}", grant)
         only_own_files = bool(status.st_mode & stat.S_ISVTX) and os.geteuid() not in (0, status.st_uid)
-        return cls(path, problem and Obstacle(Message("{} {}", quoted_path(path), problem)), only_own_files)
+        return cls(path, problem and Obstacle.error(Message("{} {}", quoted_path(path), problem)), only_own_files)
 
     def problem_for_owner(self, owner: int) -> Obstacle | None:
         """Return why a file of this owner cannot be moved."""

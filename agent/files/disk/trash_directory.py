@@ -18,12 +18,12 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cached_property
 
-from agent.base.advice import Message, command
+from agent.base.advice import Command, Message, command
 from agent.files import file_log
 from agent.files.disk.renames import move_in_one_step, move_own_file
 from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
 from agent.files.disk.syscalls import shared_bytes
-from agent.files.file_entries import TrashedFile
+from agent.files.file_entries import SlotAccess, TrashedFile
 from agent.files.paths import quoted_path
 
 TRASH_NAME = ".trash"
@@ -74,12 +74,22 @@ def original_path(path: str) -> str | None:
     return None
 
 
+def chown_command(trash: str) -> Command:
+    """Return the command that gives the trash at this path back to the agent."""
+    return command("chown", "-R", "clusterware-agent:", trash, root=True)
+
+
+def _read_access(directory: int) -> SlotAccess:
+    if os.access(".", os.W_OK, dir_fd=directory, effective_ids=True):
+        return SlotAccess.WRITABLE
+    return SlotAccess.READ_ONLY if os.fstat(directory).st_uid == os.geteuid() else SlotAccess.FOREIGN
+
+
 class ForeignTrashError(PermissionError):
     """The trash belongs to another user."""
 
     def __init__(self, path: str) -> None:
-        chown = command("chown", "-R", "clusterware-agent:", path, root=True)
-        self.message = Message("{} belongs to another user. Run: {}", quoted_path(path), chown)
+        self.message = Message("{} belongs to another user. Run: {}", quoted_path(path), chown_command(path))
         super().__init__(errno.EACCES, str(self.message))
 
 
@@ -173,23 +183,24 @@ class TrashDirectory(OpenDirectory):
     def list_files(self) -> list[TrashedFile]:
         """List the removed files, the oldest first."""
         found = sorted(self._scan_files())
-        names = Counter(status.st_ino for _, _, status, _ in found)
+        names = Counter(status.st_ino for _, _, status, _, _ in found)
         files = []
-        for path, filename, status, directory_mtime in found:
+        for path, filename, status, directory_mtime, access in found:
             # Space is free only when all names are gone. The first name in the list has the whole size.
             has_all_names = names.pop(status.st_ino, 0) == status.st_nlink
             size = self._reclaimable_size(path, status) if has_all_names else 0
             deleted_at = min(status.st_ctime_ns, directory_mtime)
-            files.append(TrashedFile(filename, path.partition("/")[0], size, deleted_at, status.st_ino))
+            files.append(TrashedFile(filename, path.partition("/")[0], size, deleted_at, status.st_ino, access))
         return sorted(files, key=lambda file: (file.deleted_at, file.filename, file.slot))
 
-    def _scan_files(self) -> Iterator[tuple[str, str, os.stat_result, int]]:
-        """Yield each removed file: its place in the trash, its former path, its status, and its directory's mtime."""
+    def _scan_files(self) -> Iterator[tuple[str, str, os.stat_result, int, SlotAccess]]:
+        """Yield each removed file: its place, its former path, its status, and its directory's mtime and access."""
         directories = list(self._slots)
         while directories:
             directory = directories.pop()
             fd, _ = self.open_parent(f"{directory}/")
             mtime = os.fstat(fd).st_mtime_ns
+            access = _read_access(fd)
             with os.scandir(fd) as entries:
                 for entry in entries:
                     path = f"{directory}/{entry.name}"
@@ -197,7 +208,7 @@ class TrashDirectory(OpenDirectory):
                         directories.append(path)
                     elif entry.is_file(follow_symlinks=False) and (filename := original_path(path)):
                         with suppress(FileNotFoundError):
-                            yield path, filename, entry.stat(follow_symlinks=False), mtime
+                            yield path, filename, entry.stat(follow_symlinks=False), mtime, access
 
     def _reclaimable_size(self, path: str, status: os.stat_result) -> int:
         """Return the bytes that the disk gets back when the file is deleted."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 import structlog
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from agent.base.advice import Message, Text, ctl, operands
 from agent.base.disk_usage import DiskUsage
@@ -20,6 +20,7 @@ from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches, split_into_rounds
+from agent.files.failures import FailedRemoval, FileFailures
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
@@ -97,11 +98,14 @@ class FileService:
         self._removal_progress: Progress | None = None
         self._has_warned = False
         self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
-        self.finder = UnusedFileFinder(store, references, live, clock)
+        self.failures = FileFailures(store)
+        self.finder = UnusedFileFinder(store, references, live, clock, self.failures)
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)
         self.missing = MissingFiles(store, references, live.config.files.root)
-        self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized, select_spares)
+        self.trash = TrashService(
+            store, references, lock, live, clock, is_clock_synchronized, select_spares, self.failures
+        )
 
     @property
     def totals(self) -> SearchTotals:
@@ -165,6 +169,7 @@ class FileService:
         referenced = await self._search_needed(files, lock)
         removal.kept += [KeptFile(escape_non_utf8(filename), _REFERENCED) for filename in sorted(referenced)]
         moved: list[UnusedFile] = []
+        failed: list[FailedRemoval] = []
         restored, reason = set[str](), _REFERENCED
         try:
             for batch in batches(file for file in files if file.stat.filename not in referenced):
@@ -174,7 +179,11 @@ class FileService:
                     if problem is None:
                         moved.append(file)
                     else:
-                        removal.kept.append(KeptFile.of(file.stored_file.filename, problem.text))
+                        removal.kept.append(
+                            KeptFile.of(file.stored_file.filename, problem.text, failed=problem.is_error)
+                        )
+                        if problem.is_error:
+                            failed.append(FailedRemoval(file.stat, problem.text))
             referenced = await self._search_needed(moved, lock)
             restored = await self.trash.restore_referenced(referenced, [file.stat for file in moved])
         except Exception:  # Also after a bug, no file may stay in the trash unchecked.
@@ -182,6 +191,7 @@ class FileService:
             restored = await self.trash.undo_removal([file.stat for file in moved])
             raise
         finally:
+            self.failures.report_removal(failed)
             removal.removed += [file.stored_file for file in moved if file.stat.filename not in restored]
             removal.kept += [KeptFile(escape_non_utf8(filename), reason) for filename in sorted(restored)]
 
@@ -253,8 +263,16 @@ class FileService:
     ) -> SearchResult:
         """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
         search = await self.finder.find(ask=True)
-        if filenames is None:
-            return search
+        if filenames is not None:
+            search = await self._select_named(search, filenames, modified, overrule=overrule)
+        # Also in a dry run: the plan leaves these files out, so no later request names them.
+        with caused_by(FileEventCause.REMOVAL):
+            self.failures.report_removal(search.failed)
+        return search
+
+    async def _select_named(
+        self, search: SearchResult, filenames: Collection[str], modified: Mapping[str, str], *, overrule: bool
+    ) -> SearchResult:
         graph = search.references.graph
         if overrule and not modified:  # A plan has only files.
             filenames = await asyncio.to_thread(_expand_directories, graph.index, filenames)
@@ -265,7 +283,7 @@ class FileService:
             trial = await self.finder.try_overruling(search.references, sorted(causes))
             removable = (file.stat.filename for file in trial.unused)
             search.kept += [_advise_overruling(describe_file(graph, name, causes[name])) for name in removable]
-            search.kept += trial.kept
+            search.kept += [structs.replace(file, failed=UNSET) for file in trial.kept]  # The guess keeps them anyway.
         unused, kept = [], [file for file in search.kept if file.filename in filenames]
         for file in search.unused:
             name, time = file.stored_file.filename, file.stored_file.modified
@@ -281,7 +299,8 @@ class FileService:
             elif search.references.is_referenced(unescape_non_utf8(name)):
                 reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
             kept.append(KeptFile.of(name, reason))
-        return replace(search, unused=unused, kept=kept, guessed=GuessedFiles())
+        failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
+        return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
 
     async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:
         """Search the whole store again. Returns the names of those files that are needed now."""

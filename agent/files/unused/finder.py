@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 
 import structlog
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from agent.base.errors import Unavailable
 from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
+from agent.files.failures import FailedRemoval, FileFailures
 from agent.files.file_entries import FileInspection, FileStat, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
@@ -25,7 +27,7 @@ from agent.files.references.budget import checkpoint
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
-from agent.files.unused_rules import hard_link_reason, keep_reason, untraced_reason, unused_reason
+from agent.files.unused_rules import hard_link_reason, is_only_blocked, keep_reason, untraced_reason, unused_reason
 from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
 
 log = structlog.get_logger()
@@ -48,6 +50,8 @@ class SearchResult:
     unused: list[UnusedFile] = field(default_factory=list)
     kept: list[KeptFile] = field(default_factory=list)
     """Unreferenced files that are not unused, each with the reason."""
+    failed: list[FailedRemoval] = field(default_factory=list)
+    """Those of `kept` that only an error keeps."""
     skipped: list[KeptFile] = field(default_factory=list)
     """Directories that the agent did not scan, each with the reason."""
     scanned: int = 0
@@ -60,6 +64,12 @@ class SearchResult:
     """Its parts that match no file."""
     guessed: GuessedFiles = field(default_factory=GuessedFiles)
 
+    def keep_file(self, file: FileStat, reason: Text, *, failed: bool = False) -> None:
+        """Add a kept file. With `failed`, the reason is an error."""
+        self.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated, failed=failed))
+        if failed:
+            self.failed.append(FailedRemoval(file, reason))
+
     @property
     def meta(self) -> UnusedMeta:
         """The API's `meta` beside the list of unused files."""
@@ -71,6 +81,7 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
     links = search.references.graph.index.links
     targets = (file.filename for file in files if file.filename in links)
     dangling = [DanglingLink(escape_non_utf8(link), target) for target in targets for link in links[target]]
+    kept = sorted(kept, key=lambda file: not file.failed)  # The limit of the list must not hide a failure.
     meta: UnusedMeta = {
         "files": len(files),
         "bytes": sum(file.size for file in files),
@@ -130,7 +141,10 @@ class SearchTotals:
 class UnusedFileFinder:
     """Runs one search at a time."""
 
-    def __init__(self, store: FileStore, references: References, live: LiveConfig, clock: Clock) -> None:
+    def __init__(
+        self, store: FileStore, references: References, live: LiveConfig, clock: Clock, failures: FileFailures
+    ) -> None:
+        self._failures = failures
         self._store = store
         self._references = references
         self._live = live
@@ -159,6 +173,9 @@ class UnusedFileFinder:
             result.started = started
             result.duration = self._clock.monotonic() - started
             self.totals.add(result)
+            self._failures.retain_unused(
+                chain((file.stat for file in result.unused), (failure.file for failure in result.failed))
+            )
             log.debug("File store scanned", unused=len(result.unused), scanned=result.scanned, took=result.duration)
             return result
 
@@ -205,9 +222,6 @@ class UnusedFileFinder:
         was_referenced = await asyncio.to_thread(lambda: {name: why for name in filenames if (why := explain(name))})
         protected = await self._references.match_keep(filenames, result.references.graph)
 
-        def keep(file: FileStat, reason: Text) -> None:
-            result.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated))
-
         untraced = await self._references.find_untraced(released) if filenames else []
         candidates: list[tuple[FileStat, FileInspection]] = []
         for number, batch in enumerate(batches(filenames)):
@@ -218,34 +232,45 @@ class UnusedFileFinder:
                 if not file.is_regular:
                     continue
                 if file.filename in was_referenced:
-                    keep(file, was_referenced[file.filename])
+                    result.keep_file(file, was_referenced[file.filename])
                 elif protection := protected.get(file.filename):
-                    keep(file, f"matches `{protection.pattern}` of files.{protection.key}")
-                elif reason := keep_reason(file, now, min_age):
-                    keep(file, reason)
+                    result.keep_file(file, f"matches `{protection.pattern}` of files.{protection.key}")
+                elif (reason := keep_reason(file, now, min_age)) and not is_only_blocked(file, now, min_age):
+                    result.keep_file(file, reason)
                 else:
                     closed.append(file)
             for file, inspection in zip(closed, await self._store.inspect_files(closed), strict=True):
                 if inspection.obstacle:
-                    keep(file, inspection.obstacle.text)
+                    obstacle = file.obstacle or inspection.obstacle
+                    result.keep_file(file, obstacle.text, failed=inspection.obstacle.is_error)
                 elif reason := untraced_reason(file.filename, inspection.kind, untraced):
-                    keep(file, reason)
+                    result.keep_file(file, reason)
                 else:
                     candidates.append((file, inspection))
+        await self._classify_candidates(candidates, result)
 
+    async def _classify_candidates(
+        self, candidates: Sequence[tuple[FileStat, FileInspection]], result: SearchResult
+    ) -> None:
+        """Apply the rules that compare files. A file that cannot be moved is a failure only if no rule keeps it."""
         bases = [file.filename for file, inspection in candidates if inspection.kind in BACKING_KINDS]
         overlays = await self._store.find_overlays(bases)
         names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
         if any(file.link_count > 1 for file, _ in candidates):
             names.update(file.inode for file in await self._store.list_trash())
+        blocked = Counter(file.inode for file, _ in candidates if file.obstacle and file.filename not in overlays)
         counted = set[int]()
         for file, inspection in candidates:
             checkpoint(file.filename)
             if overlay := overlays.get(file.filename):
-                keep(file, f"is the backing file of {escape_non_utf8(overlay)}")
+                result.keep_file(file, f"is the backing file of {escape_non_utf8(overlay)}")
                 continue
-            if reason := hard_link_reason(file, names[file.inode]):
-                keep(file, reason)
+            if file.obstacle:
+                is_unused = hard_link_reason(file, names[file.inode]) is None
+                result.keep_file(file, file.obstacle.text, failed=is_unused and file.obstacle.is_error)
+                continue
+            if reason := hard_link_reason(file, names[file.inode] - blocked[file.inode]):
+                result.keep_file(file, reason)
                 continue
             size = 0 if file.inode in counted else max(0, file.allocated - inspection.shared_bytes)
             counted.add(file.inode)

@@ -9,7 +9,7 @@ from agent.files.file_store import Leftover, LeftoverOutcomes
 from agent.files.objects.links import StoredObject
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.service import References
-from agent.files.trash.service import Outcomes
+from agent.files.trash.outcomes import Outcomes
 from agent.files.unused.file_service import FileService, RemovalResult
 from agent.files.unused_rules import is_partial_upload
 from agent.records.maintenance_lock import RenewableLock
@@ -28,18 +28,17 @@ class LeftoverCleaner:
 
     async def list_leftovers(self) -> list[Leftover]:
         """List unfinished uploads and expired trash."""
-        unused = [file.stored_file for file in (await self._files.find_unused()).unused]
+        found = await self._files.find_unused()
+        sizes = {file.stored_file.filename: file.stored_file.size for file in found.unused}
+        # The clean skips these with their error, instead of calling the store clean.
+        sizes |= {file.filename: file.size or 0 for file in found.kept if file.failed}
         expired = await self._files.trash.find_expired()
         if expired:
             search = await self._references.search({file.filename for file in expired})
             needed = await self._files.trash.filter_needed(expired, search)
             expired = [file for file in expired if file.filename not in needed]
         return [
-            *(
-                Leftover(UPLOAD, file.filename, "a dead upload", file.size)
-                for file in unused
-                if is_partial_upload(file.filename)
-            ),
+            *(Leftover(UPLOAD, name, "a dead upload", size) for name, size in sizes.items() if is_partial_upload(name)),
             *(Leftover(EXPIRED_TRASH, _trash_target(file), "expired trash", file.size) for file in expired),
         ]
 
@@ -60,6 +59,7 @@ class LeftoverCleaner:
     async def _remove_uploads(self, targets: Set[str], outcomes: LeftoverOutcomes, lock: RenewableLock) -> None:
         search = await self._references.search()
         examined = await self._files.finder.examine(sorted(map(unescape_non_utf8, targets)), search)
+        self._files.failures.report_removal(examined.failed)
         removal = RemovalResult(examined)
         try:
             await self._files.remove_checked(examined.unused, removal, lock)
@@ -77,7 +77,7 @@ class LeftoverCleaner:
         try:
             await self._files.trash.delete_expired(files, reasons, lock)
         finally:
-            outcomes |= {_trash_target(file): reason or file.size for file, reason in reasons.items()}
+            outcomes |= {_trash_target(file): reason.text if reason else file.size for file, reason in reasons.items()}
 
 
 def _trash_target(file: TrashedFile) -> str:

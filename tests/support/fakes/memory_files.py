@@ -174,7 +174,7 @@ class MemoryFiles:
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Check all, then move all that can go."""
         self._available()
-        stuck = {name: Obstacle(reason) for name, reason in self.stuck.items()}
+        stuck = {name: Obstacle.error(reason) for name, reason in self.stuck.items()}
         reasons = [facts.obstacle or stuck.get(facts.filename) or self._look(facts).obstacle for facts in files]
         for facts, reason in zip(files, reasons, strict=True):
             if reason is None:
@@ -194,12 +194,12 @@ class MemoryFiles:
             listed.append(TrashedFile(name, slot, size, file.ctime, file.inode))
         return sorted(listed, key=lambda file: (file.deleted_at, file.filename, file.slot))
 
-    async def restore(self, files: Sequence[TrashedFile]) -> list[str | None]:
+    async def restore(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         """Put each back if its place is free."""
         self._available()
         return [self._restore(file) for file in files]
 
-    async def purge(self, files: Sequence[TrashedFile]) -> list[str | None]:
+    async def purge(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         """Remove each permanently."""
         self._available()
         return [self._purge(file) for file in files]
@@ -218,23 +218,25 @@ class MemoryFiles:
             return FileInspection(Obstacle(file.busy), "other")
         return FileInspection(None, file.kind, file.shared)
 
-    def _restore(self, file: TrashedFile) -> str | None:
+    def _restore(self, file: TrashedFile) -> Obstacle | None:
         if reason := self.stuck.get(file.filename):
-            return reason
+            return Obstacle.error(reason)
         if file.filename in self.files:
-            return "has a new file in its place"
+            return Obstacle("has a new file in its place")
         found = self.trashed.get((file.slot, file.filename))
         if found is None or found.inode != file.inode:
-            return "is not in the trash any more"
+            return Obstacle("is not in the trash any more")
         del self.trashed[file.slot, file.filename]
         found.ctime = self.time
         self.files[file.filename] = found
         return None
 
-    def _purge(self, file: TrashedFile) -> str | None:
+    def _purge(self, file: TrashedFile) -> Obstacle | None:
+        if reason := self.stuck.get(file.filename):
+            return Obstacle.error(reason)
         found = self.trashed.pop((file.slot, file.filename), None)
         if found is None:
-            return "is not in the trash any more"
+            return Obstacle("is not in the trash any more")
         found.links -= 1
         self.full -= self.freed
         return None
@@ -251,7 +253,7 @@ def _facts(name: str, file: _File) -> FileStat:
         link_count=file.links,
         is_regular=True,
         allocated=file.allocated,
-        obstacle=Obstacle(file.blocked) if file.blocked else None,
+        obstacle=Obstacle.error(file.blocked) if file.blocked else None,
     )
 
 

@@ -1,0 +1,24 @@
+"""What an operation on the trash did with each file."""
+
+from __future__ import annotations
+
+from agent.files.file_entries import Obstacle, TrashedFile
+from agent.files.paths import escape_non_utf8
+from agent.files.wire import KeptFile
+
+Results = tuple[list[TrashedFile], list[KeptFile]]
+"""The files for which an operation succeeded, and the others, each with the reason."""
+Outcomes = dict[TrashedFile, Obstacle | None]
+"""None for each file for which an operation succeeded, and the reason for the others."""
+
+
+def to_results(outcomes: Outcomes) -> Results:
+    """Divide the files into those that are done and those that are kept."""
+    done: list[TrashedFile] = []
+    kept: list[KeptFile] = []
+    for file, obstacle in outcomes.items():
+        if obstacle is None:
+            done.append(file)
+        else:
+            kept.append(KeptFile.of(escape_non_utf8(file.filename), obstacle.text, failed=obstacle.is_error))
+    return done, kept
