@@ -15,7 +15,7 @@ from tests.support.agents.local_head import LocalHead
 from tests.support.logs import log_lines
 from tests.support.machine.disk_faults import read_only
 from tests.support.machine.file_trees import write
-from tests.support.waiting import wait_for
+from tests.support.waiting import eventually
 
 __all__ = ["files", "root", "setup", "store"]
 
@@ -40,11 +40,8 @@ async def test_no_command_succeeds_on_a_read_only_store(tmp_path):
     head.live.config = load(head.config, {})
     write(head.store, ["trashed", "dead.part"])
 
-    async def are_unused():
-        return len(await head.unused()) == 2
-
     async with head.running():
-        await wait_for(are_unused)
+        await eventually(head.unused, lambda names: len(names) == 2)
         assert (await head.ctl("files", "rm", "trashed", "--yes", "--force")).returncode == 0
         with read_only(head.store):
             for words, logged in {
