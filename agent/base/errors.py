@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
 from agent.base.advice import Message, Text
 
@@ -28,6 +28,15 @@ class AgentError(Exception):
         self.data = data
         """Partial results, if there are any."""
         self.field_errors = tuple(fields)
+
+    def copy(self) -> Self:
+        """Return the same error without a traceback.
+
+        Raise a stored error only as a copy: each `raise` adds frames to the traceback, which keeps their variables.
+        """
+        error = type(self).__new__(type(self), *self.args)  # The constructors of the subclasses differ.
+        vars(error).update(vars(self))
+        return error
 
 
 class FieldError(Exception):

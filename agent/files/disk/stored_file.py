@@ -82,7 +82,7 @@ class OpenFile:
                 return block
         except OSError as err:
             self.failure = _read_error(self.filename, err)
-            raise self.failure from err
+            raise self.failure.copy() from err
         raise Unavailable(f"cannot read {escape_non_utf8(self.filename)}: it has become shorter", code="changed")
 
 

@@ -230,7 +230,7 @@ class PlatformObjects(ObjectSource):
         readings_before = self._readings
         async with self._lock:
             if self._error is not None and self._failed_reading > readings_before:
-                raise Unavailable(self._error.message, code=self._error.code)
+                raise self._error.copy()
             self._readings += 1
             try:
                 objects, names = await self._read_and_update_state()
