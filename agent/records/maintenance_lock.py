@@ -94,6 +94,7 @@ class RenewableLock:
         if not self.fencing_token:
             if changes:
                 await self._store.commit(*changes)
+            await self._store.settle_commits()  # With a record, the renewal does that.
             return
         renewed = msgspec.structs.replace(self._record, beat=self._record.beat + 1)
         try:
@@ -144,6 +145,10 @@ class MaintenanceLock:
     def check_quorum(self, work: str) -> None:
         """Raise Unavailable (`no-quorum`) if the database has no quorum. `work` completes "cannot ..."."""
         check_quorum(self._store, work)
+
+    async def settle_commits(self) -> None:
+        """Decide the failed commits, as a renewal does, for work that deletes without the lock. Raises Unavailable."""
+        await self._store.settle_commits()
 
     @asynccontextmanager
     async def hold(self, work: str, *, frees_space: bool = False) -> AsyncIterator[RenewableLock]:

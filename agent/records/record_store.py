@@ -109,6 +109,14 @@ class RecordStore(Protocol):
         Raises Conflict if the record to create exists (`exists`) or another record has the name (`name-taken`),
         PreconditionFailed if a record has another revision than expected, NotFound if a record to delete or compare
         does not exist, and ContentTooLarge if all objects together would exceed their limit.
+        After any other error, the commit may still take effect, even if reads do not show it: see `settle_commits`.
+        """
+        ...
+
+    async def settle_commits(self) -> None:
+        """Decide the failed commits of this process: one that reads do not show afterwards never takes effect.
+
+        Call this before the read that allows a deletion. It writes only if a commit is in doubt.
         """
         ...
 

@@ -131,3 +131,16 @@ async def test_a_closed_store_refuses_commits_and_reads() -> None:
         await store.list_records(Kind.IMAGE)
     with pytest.raises(Unavailable, match="is closed"):
         await store.commit(Put(Kind.IMAGE, "1" * 32, {}))
+
+
+async def test_a_failed_commit_is_settled_only_when_etcd_answers_even_if_it_is_full():
+    quorum_check = create_autospec(QuorumCheck, instance=True)
+    etcd = ScriptedEtcd(LOST, REFUSED, REFUSED, FULL)
+    committer = Committer(etcd, KeyLayout(), Cache(), quorum_check, StillClock(), "a" * 32)
+    await committer.settle()
+    with pytest.raises(Unavailable, match="not known"):
+        await committer.commit([Put(Kind.IMAGE, "1" * 32, {})])
+    with pytest.raises(Unavailable):
+        await committer.settle()
+    await committer.settle()
+    quorum_check.confirm.assert_awaited_once()

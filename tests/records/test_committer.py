@@ -189,3 +189,20 @@ async def test_commits_prove_the_quorum_while_its_checks_get_no_response(store: 
         await asyncio.sleep(0.1)
     assert store.has_quorum
     await wait_for(lambda: not store.has_quorum)
+
+
+@pytest.mark.parametrize("arrives_first", [True, False])
+async def test_a_settled_commit_is_visible_or_never_made(store, relay, arrives_first):
+    await store.commit(Put(Kind.IMAGE, B, {}))
+    relay.hold = 1
+    commit = asyncio.create_task(store.commit(Put(Kind.IMAGE, A, {})))
+    await wait_for(lambda: relay.late)
+    commit.cancel()
+    await asyncio.wait([commit])
+    if arrives_first:
+        relay.release.set()
+        await relay.late[0]
+    await store.settle_commits()
+    assert (await store.get(Kind.IMAGE, A) is not None) == arrives_first
+    relay.release.set()
+    assert (b"succeeded" in await relay.late[0]) == arrives_first

@@ -86,7 +86,7 @@ class DeadUploadSweeper:
             await self._remove(part)
             log.info("Unfinished upload removed", filename=part)
         for mark, filename in dead.items():
-            # etcd may still apply a write whose outcome was unknown. So there, a file must be unrecorded in two sweeps.
+            # etcd may still apply a write of the previous agent. So there, a file must be unrecorded in two sweeps.
             is_decided = self._store.backend == SQLITE or filename in unrecorded_before
             if filename and not await self.settle(filename, mark, is_decided=is_decided):
                 self._unrecorded.add(filename)
@@ -95,10 +95,12 @@ class DeadUploadSweeper:
     async def settle(self, filename: str, mark: str, *, is_decided: bool) -> bool:
         """Remove the mark of a whole file, and the file too if no record got it. Raises Unavailable.
 
-        `is_decided`: no change that names the file can still be on its way. Returns False if the mark must stay.
+        Without `is_decided`, the file stays in any case. Returns False if the mark must stay.
         """
         if not self._store.has_quorum:
             raise Unavailable("the database has no quorum", code="no-quorum")
+        if is_decided:
+            await self._store.settle_commits()
         if filename in await self._store.list_references() or filename in await self._list_released():
             await self._remove(mark)
             return True

@@ -41,6 +41,17 @@ class Committer:
         self._refused_key = self._commit_key + b"/refused"
         self._refused_revision = 0
         self._lock = asyncio.Lock()
+        self._is_in_doubt = False
+        """A transaction has failed, and etcd has executed no later one."""
+
+    async def settle(self) -> None:
+        """Fence off a failed transaction with an empty one, and wait for the cache. Raises as `commit` does."""
+        if not self._is_in_doubt:
+            return
+        try:
+            await self.commit(())
+        except QuotaExceeded:  # A full etcd refuses the late transaction too, and a clean must still work.
+            await self._quorum_check.confirm()
 
     async def commit(self, changes: Sequence[Change]) -> int:
         """Make all changes or none, and wait until the cache has them. Returns etcd's revision.
@@ -60,13 +71,18 @@ class Committer:
                     is_confirmed = True
                     continue
                 txn = self._txn_body(compares, operations, commit_id)
-                revision, succeeded = await self._execute(txn, commit_id, ends)
+                try:
+                    revision, succeeded = await self._execute(txn, commit_id, ends)
+                except BaseException:
+                    self._is_in_doubt = True
+                    raise
                 if succeeded:
                     break
                 await self._quorum_check.wait_for_revision(revision)
                 is_confirmed = True
             self._commit_revision = revision
             await self._quorum_check.wait_for_commit(revision)
+            self._is_in_doubt = False
             self._quorum_check.count_commit(began_at)
             return revision
 

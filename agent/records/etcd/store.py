@@ -176,6 +176,12 @@ class EtcdStore:
                 await self._flush()  # The others refuse a head that has deleted its own record.
             return revision
 
+    async def settle_commits(self) -> None:
+        """Make sure that etcd cannot execute a failed commit later, and that the cache has it if it was made."""
+        self._require_quorum()
+        await self._committer.settle()
+        self._require_quorum()  # The cache may have fallen behind.
+
     async def _flush(self) -> None:
         try:
             if self._must_flush():

@@ -6,6 +6,7 @@ Every function blocks: call it in a thread.
 from __future__ import annotations
 
 import stat
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -56,8 +57,11 @@ def prepare_database(path: Path, backups: Path, *, exclusive: bool = False) -> N
         try:
             with connect(path, "migrate") as connection:
                 migrate(connection)
-        except BaseException:  # The database has not changed. The next attempt writes another backup.
-            Path(backup.path).unlink()
+        except BaseException:
+            # A commit that failed may have happened. A new connection recovers it from the log.
+            with suppress(Unavailable), connect(path, "open", exclusive=exclusive) as connection:
+                if schema_version(connection) == version:  # The next attempt writes another backup.
+                    Path(backup.path).unlink()
             raise
         log.info("Database schema migrated", file=str(path), before=version, now=len(MIGRATIONS), backup=backup.name)
 

@@ -83,6 +83,9 @@ class MemoryStore:
         self._notify(frozenset(change.kind for change in changes))
         return self.revision
 
+    async def settle_commits(self) -> None:
+        """Do nothing: a commit that has failed here is never made."""
+
     async def list_references(self) -> set[str]:
         """Return the names of files in all records."""
         self._available()
