@@ -42,7 +42,7 @@ help:
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
 	@echo 'make lint          ruff, mypy, import-linter'
-	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, SITES=, PARSER_SECONDS=, HOURS=, SEED=)'
+	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, SITES=, PARSER_SECONDS=, CRASH_POINTS=, HOURS=, SEED=)'
 	@echo 'make bench         benchmarks, against the last release (BENCH="ctl search", AGAINST=COMMIT or none)'
 	@echo 'make setup         install everything that these targets need'
 	@echo 'make install       install the files (DESTDIR=, prefix=/usr)'
@@ -256,6 +256,8 @@ soak: setup
 	    SITES=$${SITES:-300} $(pytest) --numprocesses $$(nproc) --hypothesis-seed=$$seed tests/files/laws
 	$(say) 'Parsers'
 	@PARSER_SECONDS=$${PARSER_SECONDS:-120} $(pytest) --numprocesses $$(nproc) -m parser
+	$(say) 'A crash or an I/O error at each write'
+	@CRASH_POINTS=$${CRASH_POINTS:-all} $(pytest) -x --timeout=0 tests/crashes/test_every_write.py
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
