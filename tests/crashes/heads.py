@@ -22,6 +22,8 @@ from tests.support.web.http import client
 
 ADDRESSES = ("10.0.0.1", "10.0.0.2")
 TIMEOUT = 120.0
+QUIET_TIME = 0.15
+"""Seconds that background jobs get for their next write. No assertion depends on it."""
 
 
 class Fault(IntEnum):
@@ -70,6 +72,14 @@ class Head(AgentClient):
         self.control.fault = fault
         self.control.point = point
         self.control.pid = self.pid
+
+    async def wait_until_quiet(self):
+        """Let the background jobs finish their writes, which would shift the numbers of the operation's."""
+        for _ in range(20):
+            self.arm(Fault.ERROR, 0)
+            await asyncio.sleep(QUIET_TIME)
+            if not self.control.count:
+                return
 
     async def crash(self):
         """Kill the agent unless it has ended, and wait for the next one."""

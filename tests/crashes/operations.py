@@ -119,18 +119,20 @@ class EmptyTrash(Removal):
     async def prepare(self):
         await super().prepare()
         assert await super().run()
+        await self.head.wait_until_quiet()  # Or the job that the removal has woken restores the file first.
         trashed = next(self.head.store.glob(".trash/*/*.img"))
         (image,) = (await self.head.data("GET", "/image/needed")).values()
         self.needed = self.head.store / image["content"]["filename"]
         self.needed.rename(trashed.parent / self.needed.name)
 
     async def run(self):
+        names = self.files & await self.list_trashed()
         status, answer = await self.head.ask("DELETE", "/head/files/trash")
-        return status == 200 and not answer["meta"].get("kept")
+        return status == 200 and {file["filename"] for file in answer["data"]} == names
 
     async def check(self, is_done):
         await wait_for(self.needed.exists)
-        assert not (is_done and await self.list_trashed())
+        assert not (is_done and self.files & await self.list_trashed())
 
 
 class Clean(Operation):

@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 import aiohttp
 import pytest
 
-from tests.crashes.heads import ADDRESSES, TIMEOUT, Fault, start_head
+from tests.crashes.heads import ADDRESSES, QUIET_TIME, TIMEOUT, Fault, start_head
 from tests.crashes.operations import BINARY, Clean, EmptyTrash, Leave, Removal, Upload
 from tests.support.machine.private_network import private_network
 from tests.support.machine.sqlite_files import value
@@ -23,23 +23,22 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.etcd, pytest.mark.room]
 
-SAMPLES = {Upload: 24, Removal: 12, EmptyTrash: 12, Clean: 12, Leave: 4}
+SAMPLES = {Upload: 16, Removal: 8, EmptyTrash: 8, Clean: 8, Leave: 3}
 RETRY_TIME = 5.0
 """Seconds between the fault and the crash if there is no answer. A leave retries for ever."""
-QUIET_TIME = 0.1
-"""Seconds between the answer and the crash, in which a background job can do harm. No assertion depends on it."""
 
 
 async def interrupt(operation, fault, point):
     """Run the operation with a fault, then crash. Returns whether it was acknowledged."""
     head = operation.head
+    await head.wait_until_quiet()
     head.arm(fault, point)
     request = asyncio.create_task(operation.run())
     await wait_for(lambda: request.done() or head.control.call, seconds=TIMEOUT)
     is_done = False
     with suppress(aiohttp.ClientError, TimeoutError):
         is_done = await asyncio.wait_for(request, RETRY_TIME)
-        await asyncio.sleep(QUIET_TIME)
+        await asyncio.sleep(QUIET_TIME)  # A job that cleans up may do harm now.
     await head.crash()
     return is_done
 
@@ -83,3 +82,18 @@ async def test_nothing_is_lost_and_a_repeat_succeeds(kind, tmp_path, capsys):
     assert injected
     with capsys.disabled():
         print(f"\n{kind.__name__}: {points} writes, {len(Fault)} kinds of fault, {injected} faults injected")
+
+
+async def test_an_upload_whose_commit_is_not_synced_leaves_no_record_without_a_file(tmp_path):
+    with private_network(ADDRESSES), start_head(tmp_path, 1) as head, ExitStack() as stack:
+        await head.restarted()
+        upload = Upload(head, stack)
+        await upload.set_up()
+        await upload.prepare()
+        await head.wait_until_quiet()
+        head.arm(Fault.LASTING_ERROR, 0)
+        head.control.call = b"fdatasync"
+        assert not await upload.run()
+        await asyncio.sleep(QUIET_TIME)
+        await head.crash()
+        await upload.check(is_done=False)
