@@ -39,7 +39,7 @@ class _Control(ctypes.Structure):
     """Memory that is shared with write_faults.c."""
 
     _fields_ = (
-        *((name, ctypes.c_int) for name in ("pid", "fault", "point", "count")),
+        *((name, ctypes.c_int) for name in ("pid", "fault", "point", "count", "skips_drafts")),
         ("call", ctypes.c_char * 32),
         ("path", ctypes.c_char * 4096),
     )

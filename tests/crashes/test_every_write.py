@@ -62,6 +62,7 @@ async def test_nothing_is_lost_and_a_repeat_succeeds(kind, tmp_path, capsys):
     wanted = os.environ.get("CRASH_POINTS", SAMPLES[kind])
     with private_network(ADDRESSES), start_head(tmp_path, 1) as head, ExitStack() as stack:
         await head.restarted()
+        head.control.skips_drafts = wanted != "all"
         operation = kind(head, stack)
         await operation.set_up()
         points = await run_round(operation, Fault.ERROR, 0)
@@ -84,7 +85,7 @@ async def test_nothing_is_lost_and_a_repeat_succeeds(kind, tmp_path, capsys):
         print(f"\n{kind.__name__}: {points} writes, {len(Fault)} kinds of fault, {injected} faults injected")
 
 
-async def test_an_upload_whose_commit_is_not_synced_leaves_no_record_without_a_file(tmp_path):
+async def test_an_upload_whose_commit_is_not_synced_causes_no_record_without_a_file(tmp_path):
     with private_network(ADDRESSES), start_head(tmp_path, 1) as head, ExitStack() as stack:
         await head.restarted()
         upload = Upload(head, stack)

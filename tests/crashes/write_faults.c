@@ -15,7 +15,7 @@
 
 /* `Fault` and `_Control` of heads.py. */
 enum { KILL, ERROR, LASTING_ERROR };
-static struct { _Atomic int pid, fault, point, count; char call[32], path[PATH_MAX]; } *control;
+static struct { _Atomic int pid, fault, point, count, skips_drafts; char call[32], path[PATH_MAX]; } *control;
 static char state[PATH_MAX], store[PATH_MAX];
 
 __attribute__((constructor)) static void map_control(void) {
@@ -39,6 +39,8 @@ static int must_fail(const char *call, int fd, const char *name) {
     if (*name && *path) strcat(path, "/");
     strncat(path, name, sizeof path - strlen(path) - 1);
     if (strstr(path, state) != path && strstr(path, store) != path) return 0;
+    /* Most writes fill a draft of a SQLite file, and would crowd the other steps out of a sample. */
+    if (control->skips_drafts && strstr(path, state) == path && strstr(path, ".part") && strcmp(call, "fsync")) return 0;
     if (++control->count == control->point) {
         strcpy(control->call, call);
         strcpy(control->path, path);

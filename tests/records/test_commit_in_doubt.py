@@ -4,6 +4,7 @@ import asyncio
 import os
 import sqlite3
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,8 +14,10 @@ from agent.files.disk import upload_traces
 from agent.images.content.dead_uploads import DeadUploadSweeper
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from agent.records.sqlite.migration import prepare_database
 from tests.support.agents.image_site import image_site
 from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import create_first_version, value
 
 
 @pytest.fixture
@@ -76,3 +79,19 @@ async def test_an_idle_head_overwrites_the_failed_commit_once(site):
     for _ in range(2):
         await site.records.reopen_if_needed()
         assert site.records.revision == revision + 1
+
+
+@pytest.mark.parametrize(("outcome", "versions"), [("COMMIT", [1]), ("ROLLBACK", [])])
+def test_a_failed_migration_keeps_its_backup_if_it_has_happened(tmp_path, monkeypatch, outcome, versions):
+    class Failing(sqlite3.Connection):
+        def execute(self, sql, *parameters):
+            if sql == "COMMIT" and any(tmp_path.glob("backups/*.db")):
+                super().execute(outcome)
+                raise sqlite3.OperationalError("disk I/O error")
+            return super().execute(sql, *parameters)
+
+    create_first_version(tmp_path / "records.db")
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Failing))
+    with pytest.raises(Unavailable, match="cannot migrate"):
+        prepare_database(tmp_path / "records.db", tmp_path / "backups")
+    assert [value(backup, "PRAGMA user_version") for backup in tmp_path.glob("backups/*.db")] == versions
