@@ -10,6 +10,7 @@ from pathlib import Path
 from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.log.journal_query import journalctl_environment
+from agent.log.sanitize import PRIVATE_KEY
 
 _MAX_JOURNAL_BYTES = 2 * 2**20
 """The newest lines are kept."""
@@ -25,11 +26,6 @@ _JOURNALCTL = (
 
 _SECRET_NAME = "(?:pass(?:wd|word|phrase)?|pwd|secret|token|credential|key|entitlement)"
 _SECRET_VALUE = r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s,;&"']+)"""
-_PRIVATE_KEY = (
-    r"(-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----)"
-    r"(?:(?s:.{,9999}?)(?=-----END [A-Z0-9 ]*PRIVATE KEY-----)|(?:(?:\s|\\[nr])*[A-Za-z0-9+/=]{16,})*)"
-)
-"""A private key, whole or cut off."""
 _SECRET_HINT = "(?i)[?&]|pwd|pass|secret|token|credential|key|entitlement|bearer|authorization|cookie|eyJ|@"
 """Every line with a secret matches this. It is faster than `_SECRETS`."""
 _SECRETS = (
@@ -64,7 +60,7 @@ def collect_files(configuration: Path) -> dict[str, str]:
 
 def redact_secrets(text: str) -> str:
     """Mask tokens, private keys, passwords, and Authorization headers."""
-    return "".join(map(_redact_line, re.sub(_PRIVATE_KEY, r"\1***", text).splitlines(keepends=True)))
+    return "".join(map(_redact_line, re.sub(PRIVATE_KEY, r"\1***", text).splitlines(keepends=True)))
 
 
 def _redact_line(line: str) -> str:

@@ -16,7 +16,8 @@ import structlog
 
 from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
-from agent.log.journald import MAX_VALUES, Uncut
+from agent.log.facts import MAX_VALUES, Uncut
+from agent.log.sanitize import escape_controls
 from agent.log.setup import CALLER
 
 log = structlog.get_logger()
@@ -69,7 +70,7 @@ class _Operation:
 
     def add(self, change: Change, filename: str) -> None:
         name = Uncut(escape_non_utf8(filename))
-        size = len(name.encode())
+        size = len(escape_controls(name).encode())
         with self._lock:
             if change is not self._change or len(self._names) == MAX_VALUES or self._bytes + size > _MAX_LINE_BYTES:
                 self._flush()

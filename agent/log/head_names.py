@@ -25,6 +25,13 @@ class HeadNames:
         others = [(uid, name) for uid, name in self.by_uid.items() if uid not in names]
         self.by_uid = dict([*others, *names.items()][-MAX_NAMES:])
 
+    def name_for_command(self, uid: str) -> str:
+        """Return the name of a head, or its uid if another head has or had that name."""
+        known = self.by_uid
+        name = known.get(uid, uid)
+        is_unique = sum(other.lower() == name.lower() for other in known.values()) == 1
+        return name if is_unique else uid
+
     def __call__(self, _logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
         """Add each name after its uid.
 

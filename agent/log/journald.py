@@ -15,43 +15,33 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from agent.log.message_ids import MESSAGE_IDS
+from agent.log.facts import MAX_VALUES, sanitize_facts
+from agent.log.message_ids import EVENTS
+from agent.log.sanitize import sanitize_traceback
+from agent.log.sentence import format_message
 
 SOCKET = "/run/systemd/journal/socket"
 PRIORITY = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2, "exception": 3}
-MAX_VALUE_LENGTH = 2048
-"""Characters. Longer values are cut."""
-MAX_VALUES = 64
-"""The maximum number of values from a list."""
 SEND_TIMEOUT = 1.0
 """Seconds that `send` waits for journald."""
 FLUSH_TIMEOUT = 5.0
 """Seconds that `flush` waits for journald."""
-_FIELD_ONLY = frozenset({"audit", "object_systemd_unit"})
-"""Facts that are not in the text of the message."""
 
 Fields = list[tuple[str, str]]
 """Names and values. A name can occur more than once."""
 
 
-class Uncut(str):
-    """A value that is never cut, such as a name that must match. It is valid UTF-8; the caller limits its size."""
-
-    __slots__ = ()
-
-
 def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: str, trace: str | None = None) -> Fields:
-    """Convert an event and its facts to fields. MESSAGE has both as one readable line."""
-    known = {key: value for key, value in facts.items() if value is not None}
-    message = " ".join(
-        [event, *(f"{key}={_format_value(value)}" for key, value in known.items() if key not in _FIELD_ONLY)]
-    )
+    """Convert an event and its facts to fields without secrets and control characters. MESSAGE is for a person."""
+    known = sanitize_facts(facts)
+    declared = EVENTS.get(event)
+    message = format_message(event, declared.templates if declared else (), known)
     fields = [(_field_name(key), value) for key, fact in known.items() for value in _field_values(fact)]
-    fields.append(("MESSAGE", f"{message}\n{_to_utf8_text(trace)}" if trace else message))
+    fields.append(("MESSAGE", f"{message}\n{sanitize_traceback(trace)}" if trace else message))
     fields.append(("PRIORITY", str(PRIORITY.get(level, 6))))
     fields.append(("SYSLOG_IDENTIFIER", identifier))
-    if event in MESSAGE_IDS:
-        fields.append(("MESSAGE_ID", MESSAGE_IDS[event]))
+    if declared:
+        fields.append(("MESSAGE_ID", declared.message_id))
     return fields
 
 
@@ -114,34 +104,5 @@ def _field_name(key: str) -> str:
 
 
 def _field_values(value: Any) -> list[str]:
-    values = list(value) if isinstance(value, list | tuple | set | frozenset) else [value]
-    return [_truncate(item if isinstance(item, Uncut) else _to_utf8_text(item)) for item in values[:MAX_VALUES]]
-
-
-def _format_value(value: Any) -> str:
-    """Format a value for MESSAGE. The result is printable and has no line breaks, whatever a client has sent."""
-    if isinstance(value, list | tuple | set | frozenset):
-        values = list(value)
-        more = f",... ({len(values)})" if len(values) > MAX_VALUES else ""
-        return f"[{','.join(map(_format_value, values[:MAX_VALUES]))}{more}]"
-    text = _truncate(value)
-    plain = text.isprintable() and not any(c.isspace() or c == '"' for c in text)
-    if isinstance(value, Uncut) and not set(text).isdisjoint(",'[]"):  # In a list, it could pass for other names.
-        plain = False
-    if text and plain:
-        return text
-    # Like repr(), but without doubled backslashes, so that a command can be copied into a shell.
-    quotes = [quote for quote in "'\"" if text.isprintable() and quote not in text]
-    return f"{quotes[0]}{text}{quotes[0]}" if quotes else repr(text)
-
-
-def _to_utf8_text(value: Any) -> str:
-    """Convert a value to text that can be encoded as UTF-8. File names can be other bytes."""
-    return str(value).encode(errors="backslashreplace").decode()
-
-
-def _truncate(value: Any) -> str:
-    text = str(value)
-    if len(text) <= MAX_VALUE_LENGTH or isinstance(value, Uncut):
-        return text
-    return f"{text[:MAX_VALUE_LENGTH]}..."
+    values = value if isinstance(value, list) else [value]
+    return [str(item) for item in values[:MAX_VALUES]]

@@ -7,7 +7,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.log.journald import MAX_VALUE_LENGTH, Fields
+from agent.log.facts import MAX_VALUE_LENGTH
+from agent.log.journald import Fields
 
 _SUBJECT_FIELDS = (
     "audit",

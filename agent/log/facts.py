@@ -1,0 +1,67 @@
+"""The values of a log line. Every output gets them through `sanitize_facts`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Self
+
+from agent.base.advice import Message
+from agent.log.sanitize import escape_controls, mask_secrets
+
+MAX_VALUE_LENGTH = 2048
+"""Characters. Longer values are cut."""
+MAX_VALUES = 64
+"""The maximum number of values from a list."""
+_MAX_SEARCHED = 2 * MAX_VALUE_LENGTH
+"""Characters that are searched for secrets. It is more than is kept, because a secret may span the cut."""
+
+
+class Uncut(str):
+    """A value that is never cut, such as a name that must match. It is valid UTF-8; the caller limits its size."""
+
+    __slots__ = ()
+
+
+class Worded(str):
+    """The value of a field, for which a sentence shows `message`."""
+
+    message: Message
+
+    def __new__(cls, message: Message, field: str | None = None) -> Self:
+        """By default, the field has the plain text of the message."""
+        self = super().__new__(cls, message if field is None else field)
+        self.message = message
+        return self
+
+
+def sanitize_facts(facts: Mapping[str, Any]) -> dict[str, Any]:
+    """Return numbers, texts and lists of them: of limited length, and without secrets, control characters or None."""
+    clean: dict[str, Any] = {}
+    for key, value in facts.items():
+        if isinstance(value, list | tuple | set | frozenset):
+            items = list(value)
+            # Only the number of the further items is shown.
+            further = ["..."] * (len(items) - MAX_VALUES)
+            clean[key] = [_sanitize_value(key, item) for item in items[:MAX_VALUES]] + further
+        elif value is not None:
+            clean[key] = _sanitize_value(key, value)
+    return clean
+
+
+def _sanitize_value(key: str, value: object) -> object:
+    if isinstance(value, int | float):
+        return value
+    if isinstance(value, Uncut):
+        return Uncut(escape_controls(mask_secrets(value, is_filename=True)))
+    text = escape_controls(_mask_and_cut(key, str(value)))
+    if not isinstance(value, Message | Worded):
+        return text
+    message = Message.of(value)
+    masked = _mask_and_cut(key, str(message))
+    # A secret may span several parts. Then none of them counts as the agent's own words any more.
+    return Worded(message if masked == str(message) else Message.of(masked), text)
+
+
+def _mask_and_cut(key: str, text: str) -> str:
+    masked = mask_secrets(text[:_MAX_SEARCHED], is_filename=key == "filename")
+    return masked if len(text) <= MAX_VALUE_LENGTH else f"{masked[:MAX_VALUE_LENGTH]}..."
