@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeVar
 import structlog
 
 from agent.base.errors import AgentError
+from agent.base.outage import Outage
 
 log = structlog.get_logger()
 
@@ -48,7 +49,7 @@ class JobMonitor:
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._monotonic = monotonic
         self._failures: dict[tuple[str, str], JobFailure] = {}
-        self._logged_origins: dict[str, set[str]] = {}
+        self._outages: dict[str, Outage] = {}
         """For each failing job, where its logged exceptions were raised."""
 
     def list_failures(self) -> list[JobFailure]:
@@ -97,14 +98,12 @@ class JobMonitor:
         while isinstance(cause, BaseExceptionGroup):
             cause = cause.exceptions[0]
         self._failures[job, subject] = JobFailure(job, subject, type(cause).__name__, self._monotonic())
-        logged = self._logged_origins.setdefault(job, set())
-        if (origin := _describe_origin(cause)) not in logged:
-            logged.add(origin)
+        if self._outages.setdefault(job, Outage()).should_log(_describe_origin(cause)):
             log.error("Job raised an exception", job=job, about=subject or None, exc_info=err)
 
     def _clear(self, job: str, subject: str) -> None:
         if self._failures.pop((job, subject), None) is not None and all(job != other for other, _ in self._failures):
-            del self._logged_origins[job]
+            del self._outages[job]
 
 
 def _describe_origin(err: BaseException) -> str:

@@ -18,6 +18,7 @@ from agent.base.advice import Message
 from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, WritesPaused
 from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
+from agent.base.outage import Outage
 from agent.base.probe import PROBE_INTERVAL
 
 log = structlog.get_logger()
@@ -26,8 +27,6 @@ P = ParamSpec("P")
 
 FIRST_RETRY_DELAY = 5.0
 """Seconds after the first failure. The delay doubles with each failure, up to the interval of the loop."""
-MAX_LOGGED_REASONS = 5
-"""The number of different reasons that are logged until the loop succeeds again."""
 REST_AFTER_BUG = 1.0
 """Seconds that `wake` does not shorten. Otherwise work that wakes itself before it fails would take a whole core."""
 
@@ -126,7 +125,7 @@ class Loops:
         """
         now = asyncio.get_running_loop().time
         wake = wake or asyncio.Event()
-        logged_reasons = set[str]()
+        outage = Outage()
         failures = 0
         await asyncio.sleep(delay)
         while True:
@@ -144,7 +143,7 @@ class Loops:
             has_overrun = took > loop.interval and not isinstance(result, Pause)
             if has_overrun:
                 loop.overruns += 1
-            _log_run(loop, error, logged_reasons)
+            _log_run(loop, error, outage)
             if has_overrun and error is None:
                 log.warning("Periodic work overran its interval", loop=loop.name, took=round(took, 3))
             pause = result if isinstance(result, Pause) else _choose_pause(loop, error, failures, took)
@@ -201,18 +200,16 @@ def retry_delay(interval: float, failures: int) -> float:
     return min(interval, FIRST_RETRY_DELAY * 2 ** min(failures - 1, 20)) if failures else interval
 
 
-def _log_run(loop: Loop, error: AgentError | None, logged_reasons: set[str]) -> None:
-    """Log a new reason for a failure, and the recovery. `logged_reasons` are those since the last success."""
+def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
+    """Log a new reason for a failure, and the recovery."""
     if error is None:
-        if logged_reasons:
+        if outage.end():
             log.info("Periodic work recovered", loop=loop.name)
-            logged_reasons.clear()
-    elif isinstance(error, WritesPaused):  # An operator has asked for it, and the change has its own lines.
+    elif isinstance(error, WritesPaused) or error.code == "no-quorum":
+        # Both stop many loops at once, and have their own lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
-    elif error.reason not in logged_reasons and len(logged_reasons) < MAX_LOGGED_REASONS:
-        logged_reasons.add(error.reason)
-        if not isinstance(error, JobFailed):  # That has its own line.
-            log.warning("Periodic work failed", loop=loop.name, reason=error.reason)
+    elif outage.should_log(error.reason) and not isinstance(error, JobFailed):  # A bug has its own line too.
+        log.warning("Periodic work failed", loop=loop.name, reason=error.reason)
 
 
 def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: float) -> Pause:

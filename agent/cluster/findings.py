@@ -19,6 +19,7 @@ from agent.base.state_directory import StateDirectory
 from agent.cluster.member.interruptions import Interruptions
 from agent.cluster.member.versions import MemberVersions, find_missed_release, parse_version, version_problem
 from agent.cluster.membership.database_manager import DatabaseManager
+from agent.config.sections import EtcdConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,
@@ -46,18 +47,13 @@ MAX_COPY_AGE = 180.0
 MAX_START_TIME = 180.0
 """Seconds after its join or its start within which a head gets its member, even if it must wait for other heads."""
 _MEMBERS = "database members"
+_DEFAULT_PEER_PORT = EtcdConfig().peer_port
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
 _ETCD_JOURNAL = command("journalctl", "-u", "clusterware-head-agent-etcd", on="other", root=True)
 _AGENT_JOURNAL = command("journalctl", "-u", "clusterware-head-agent", "-p", "warning", root=True)
 _RECOVER = Message(
     "if they will not come back, run on one head that remains `{}`", ctl("database", "recover", root=True)
-)
-_HEADS_ARE_UP = Message(
-    "wait a minute; if this does not change, run there `{}` and `{}`. If they name no cause, check the "
-    "firewalls and the MTU between the heads",
-    ctl("doctor", on="other"),
-    _ETCD_JOURNAL,
 )
 _HEAD_WAS_REMOVED = Message(
     "wait: the agents take a removed head out of the database within a minute; if not, see `{}`", _AGENT_JOURNAL
@@ -157,6 +153,7 @@ async def _examine_members(
         down=down,
         starting=starting,
         can_write=can_write,
+        peer_port=database.config.etcd.peer_port,
     )
     try:
         await database.check_etcd_installed()  # A running member survives the removal of the package.
@@ -227,6 +224,7 @@ def check_members(
     down: Collection[str] = (),
     starting: Collection[str] = (),
     can_write: bool = False,
+    peer_port: int = _DEFAULT_PEER_PORT,
 ) -> list[Finding]:
     """Check the members of etcd, and how many more may fail.
 
@@ -245,10 +243,15 @@ def check_members(
     if can_write and not has_quorum:
         detail = f"only {count} here, but changes still work"
         finding = warning(
-            _MEMBERS, finding.subject, detail, _HEADS_ARE_UP, cause="member-unreachable", items=finding.items
+            _MEMBERS,
+            finding.subject,
+            detail,
+            _advise_running_heads(peer_port),
+            cause="member-unreachable",
+            items=finding.items,
         )
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
-        finding = reword(finding, todo=Message.of(_HEADS_ARE_UP, "" if has_quorum else _LAST_RESORT))
+        finding = reword(finding, todo=Message.of(_advise_running_heads(peer_port), "" if has_quorum else _LAST_RESORT))
     advise = partial(
         _advise_head_without_vote, down=down, starting=starting, absent_voters=[uid for uid in absent if uid in heads]
     )
@@ -260,7 +263,8 @@ def check_members(
         elif lagging == unhealthy:
             detail = f"its etcd lags behind the writes: {finding.detail}"
             todo = Message(
-                "check whether the disk of its state directory hangs or is overloaded: run there `{}`",
+                "check whether a firewall drops its port {}, or its state disk hangs or is overloaded: run there `{}`",
+                peer_port,
                 ctl("doctor", on=lagging[0]),
             )
             finding = warning(_MEMBERS, finding.subject, detail, todo, cause="member-lags", items=finding.items)
@@ -283,6 +287,16 @@ def check_members(
             detail = "it has no member of the database"
             found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
+
+
+def _advise_running_heads(peer_port: int) -> Message:
+    return Message(
+        "wait a minute; if this does not change, run there `{}` and `{}`. If they name no cause, check the "
+        "firewalls and the MTU between the heads, for port {}",
+        ctl("doctor", on="other"),
+        _ETCD_JOURNAL,
+        peer_port,
+    )
 
 
 def _advise_head_without_vote(

@@ -229,6 +229,7 @@ class CopyService:
             rates = (rate for filename, rate in reversed(self._rates.values()) if filename == name)
             return next(rates, self._live.config.files.fetch_rate)
 
+        has_had = await self._checker.has_had(name)
         fetched = await self._fetcher.fetch(file, current_rate, partial(self._make_way, copy))
         await self._checker.remember(file, fetched.status, fetched.checksum)
         if copy.state is CopyState.DAMAGED:
@@ -237,6 +238,8 @@ class CopyService:
             log.warning("File repaired: the copy that differed is in the trash", filename=name, head_uid=fetched.source)
         else:
             action = CopyAction.FETCHED
+            if has_had:
+                log.warning("Needed file had vanished", filename=name)
             log.info("File fetched", filename=name, bytes=fetched.status.st_size, head_uid=fetched.source)
         return replace(await self._check(file, "changed"), action=action, source=fetched.source)
 

@@ -18,7 +18,7 @@ from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
 from agent.log.facts import MAX_VALUES, Uncut
 from agent.log.sanitize import escape_controls
-from agent.log.setup import CALLER
+from agent.log.setup import CALLER, flush_journal
 
 log = structlog.get_logger()
 
@@ -35,6 +35,8 @@ class Change(Enum):
 
     TRASHED = auto()
     RESTORED = auto()
+    DELETING = auto()
+    """It is about to be deleted."""
     DELETED = auto()
 
 
@@ -107,6 +109,8 @@ class _Operation:
                 log.info("Files moved to the trash", cause=cause, **caller, files=len(names), filename=names)
             case Change.RESTORED:
                 log.info("Files moved out of the trash", cause=cause, **caller, files=len(names), filename=names)
+            case Change.DELETING:
+                log.info("Deleting files", cause=cause, **caller, files=len(names), filename=names)
             case Change.DELETED:
                 log.info("Files deleted permanently", cause=cause, **caller, files=len(names), filename=names)
 
@@ -135,6 +139,16 @@ def record(change: Change, filename: str) -> None:
     else:
         with caused_by(FileEventCause.UNKNOWN):
             record(change, filename)
+
+
+def announce_deletion(filenames: Iterable[str]) -> None:
+    """Name files before they are deleted, so that a killed agent loses no name. Blocks until the lines are sent."""
+    current = _OPERATION.get()
+    announcement = _Operation(current.cause if current else FileEventCause.UNKNOWN)
+    for filename in filenames:
+        announcement.add(Change.DELETING, filename)
+    announcement.end()
+    flush_journal()
 
 
 def flush_if_due() -> None:

@@ -12,10 +12,10 @@ import structlog
 from aiohttp import WebSocketError, WSMsgType, web
 
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
+from agent.base.outage import RepeatedRefusals
 from agent.config import LiveConfig
 from agent.heartbeat.channel import MAX_MESSAGE_BYTES, NO_UPGRADE, AcceptFallback, Channel
 from agent.heartbeat.message import PROTOCOL, HeartbeatMessage, decode
-from agent.log.outage import RepeatedRefusals
 from agent.log.setup import run_outside_request
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import normalize_address

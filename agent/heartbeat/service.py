@@ -14,10 +14,10 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops, run_forever, seconds_until_next
+from agent.base.outage import Outage
 from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, encode
-from agent.log.outage import Outage
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.tls.cluster_members import ClusterMembers
@@ -199,7 +199,7 @@ class HeartbeatService:
 
     async def _send_until_closed(self, uid: str, connection: HeartbeatConnection, outage: Outage) -> AgentError:
         self._connections[uid] = connection
-        if outage.should_log_recovery():
+        if outage.end():
             seconds = round(self._clock.monotonic() - outage.began, 1)
             log.info("Heartbeats reach a head again", head_uid=uid, after=seconds)
         else:

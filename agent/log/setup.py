@@ -39,12 +39,20 @@ _EVENT_QUOTAS: dict[str, Quota | None] = {
     # These name what is destroyed.
     "Files moved to the trash": None,
     "Files moved out of the trash": None,
+    "Deleting files": None,
     "Files deleted permanently": None,
     "Unfinished upload removed": None,
     "Old backup removed": None,
     "Image pruned": None,
 }
 """The events that have another quota, or none."""
+
+
+def flush_journal() -> None:
+    """Block until the lines so far have left the process. Those for standard error are never queued."""
+    for processor in structlog.get_config()["processors"]:
+        if isinstance(processor, _JournalRenderer):
+            processor.flush()
 
 
 def run_outside_request(work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
@@ -91,6 +99,9 @@ class _JournalRenderer:
         quota = None if is_change or level == "debug" else _EVENT_QUOTAS.get(text, SUBJECT_QUOTA)
         self._writer.put(LogLine(text, level, subject_of(event), fields, quota))
         raise structlog.DropEvent
+
+    def flush(self) -> None:
+        self._writer.flush()
 
 
 def _identify_head(uid_field: str, name_field: str, uid: str) -> journald.Fields:

@@ -22,6 +22,7 @@ _RESERVE_SIZE = 15_000
 """Further places for lines that are never throttled, so that a flood of others does not displace them."""
 _RETRY_DELAY = 1.0
 """Seconds between two attempts while journald does not read its socket."""
+_FLUSH_TIMEOUT = 2.0
 _PROBE_PAUSE = 0.2
 """Seconds between two checks whether journald has read the probe."""
 _REPORT_INTERVAL = 5.0
@@ -39,12 +40,15 @@ class JournalWriter:
 
     def __init__(self, journal: str) -> None:
         self._journal = journal
-        self._queue: queue.Queue[LogLine | None] = queue.Queue(_QUEUE_SIZE + _RESERVE_SIZE)
+        self._queue: queue.Queue[LogLine | threading.Event | None] = queue.Queue(_QUEUE_SIZE + _RESERVE_SIZE)
         self._throttle = Throttle()
         self.lost = 0
         """The number of lines that did not reach the journal."""
         self.probe = Probe(self._wait_until_read)
         self._reported_lost = 0
+        self._flushed = threading.Event()
+        """Clear while a flush that has timed out is still in the queue."""
+        self._flushed.set()
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="journal", daemon=True)
         self._thread.start()
@@ -59,6 +63,16 @@ class JournalWriter:
             self._queue.put_nowait(line)
         except queue.Full:
             self.lost += 1
+
+    def flush(self) -> None:
+        """Wait until the queued lines are sent. A journald that hangs delays only the first caller, and briefly."""
+        if not self._flushed.is_set():
+            return
+        flushed = threading.Event()
+        with contextlib.suppress(queue.Full):
+            self._queue.put_nowait(flushed)
+            if not flushed.wait(_FLUSH_TIMEOUT):
+                self._flushed = flushed
 
     def close(self) -> None:
         """Write the queued lines. Takes a few seconds at most."""
@@ -82,7 +96,7 @@ class JournalWriter:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
             sock.settimeout(_RETRY_DELAY)
             while True:
-                line: LogLine | None = None
+                line: LogLine | threading.Event | None = None
                 with contextlib.suppress(queue.Empty):
                     line = self._queue.get(timeout=_REPORT_INTERVAL if self._throttle else None)
                     if line is None:
@@ -91,7 +105,9 @@ class JournalWriter:
                     next_report = now + _REPORT_INTERVAL
                     self._report_suppressed(sock, now)
                 try:
-                    if line is not None and self._throttle.allow(line, now):
+                    if isinstance(line, threading.Event):
+                        line.set()
+                    elif line is not None and self._throttle.allow(line, now):
                         self._write(sock, line.fields)
                 except Exception:  # noqa: BLE001  A bug in one line must not stop the thread.
                     self.lost += 1

@@ -15,7 +15,7 @@ import structlog
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Unavailable
-from agent.log.outage import Outage
+from agent.base.outage import Outage
 from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.context_cache import ContextCache, trust_cas

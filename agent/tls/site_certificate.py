@@ -11,6 +11,7 @@ from typing import NamedTuple
 import structlog
 from cryptography import x509
 
+from agent.base.outage import Outage
 from agent.config import LiveConfig
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 
@@ -36,7 +37,8 @@ class SiteCertificate:
         self._now = now
         self._loaded_files: SiteCertificateFiles | None = None
         self._load_error: str | None = None
-        self._logged_problem: str | None = None
+        self._problem: str | None = None
+        self._outage = Outage()
         self.expires_at: datetime | None = None
         """When the last loaded certificate expires."""
 
@@ -44,20 +46,23 @@ class SiteCertificate:
     def problem(self) -> str | None:
         """Why the configured certificate is not used. None if it is, or if none is configured."""
         self.files()
-        return self._logged_problem
+        return self._problem
 
     def files(self) -> SiteCertificateFiles | None:
         """Return the certificate for clients. None for the head's own."""
         api = self._live.config.api
         if api.certificate is None:
-            self._loaded_files = self._load_error = self._logged_problem = self.expires_at = None
+            self._loaded_files = self._load_error = self._problem = self.expires_at = None
+            self._outage.end()
             return None
         problem = self._reload_if_changed(api.certificate, api.key)
         if problem is None and self.expires_at is not None and self.expires_at <= self._now():
             problem = f"{api.certificate} expired on {self.expires_at:%Y-%m-%d}"
-        if problem is not None and problem != self._logged_problem:
+        if problem is None:
+            self._outage.end()
+        elif self._outage.should_log(problem):
             log.warning("Site certificate not used", reason=problem, todo="replace the file; no restart is needed")
-        self._logged_problem = problem
+        self._problem = problem
         return self._loaded_files if problem is None else None
 
     def _reload_if_changed(self, certificate: Path, key: Path | None) -> str | None:

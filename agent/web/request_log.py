@@ -14,9 +14,9 @@ from aiohttp import web
 
 from agent.base.errors import AgentError
 from agent.base.forms import YES
+from agent.base.outage import RepeatedRefusals
 from agent.base.threads import USER_DATABASE
 from agent.config import LiveConfig
-from agent.log.outage import RepeatedRefusals
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator

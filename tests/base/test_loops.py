@@ -221,7 +221,9 @@ def test_work_that_meets_a_pause_of_the_writes_is_no_warning() -> None:
         nonlocal runs
         runs += 1
         if runs == 3:
-            raise Unavailable("there is no quorum")
+            raise Unavailable("the disk is full")
+        if runs == 4:
+            raise Unavailable("the records are 7 s old", code="no-quorum")
         async with gate.write():
             pass
 
@@ -233,4 +235,4 @@ def test_work_that_meets_a_pause_of_the_writes_is_no_warning() -> None:
 
     with log_lines() as lines, asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(run())
-    assert [line["reason"] for line in lines if line["log_level"] == "warning"] == ["there is no quorum"]
+    assert [line["reason"] for line in lines if line["log_level"] == "warning"] == ["the disk is full"]

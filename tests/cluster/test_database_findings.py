@@ -60,6 +60,7 @@ def test_a_voter_that_lags_does_not_count() -> None:
     assert (finding.level, finding.subject, finding.cause) == (Level.WARNING, "c", "member-lags")
     assert "2 of 3 voters keep up; if another one fails, the database is down" in finding.detail
     assert "disk" in str(finding.todo)
+    assert "port 52392" in str(finding.todo)
 
 
 def test_two_members_need_a_third_head_unless_one_is_joining() -> None:

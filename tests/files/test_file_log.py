@@ -151,3 +151,11 @@ def test_odd_names_are_readable_and_cannot_pass_for_others() -> None:
     _, fields = log_deletions(["first", os.fsdecode(b"caf\xe9"), "two\nlines", "a,b"])
     assert [value for field, value in fields if field == "FILENAME"] == ["caf\\xe9", "two\nlines", "a,b"]
     assert r"filename=[caf\xe9,'two\nlines','a,b']" in dict(fields)["MESSAGE"]
+
+
+async def test_files_are_named_before_they_are_deleted(setup: FilesSetup) -> None:
+    await setup.service.remove(force=True)
+    with log_lines() as lines:
+        await setup.service.trash.empty()
+    named = [(line["event"], line["cause"], sorted(line["filename"])) for line in lines if "filename" in line]
+    assert named == [(event, "empty-trash", ["a.iso", "b.iso"]) for event in ("Deleting files", DELETED)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from contextlib import closing
 from pathlib import Path
 
 from agent.log.throttle import LogLine, Quota
@@ -26,3 +27,14 @@ def test_a_flood_does_not_displace_lines_that_are_never_throttled(tmp_path: Path
         while received < 2000:
             received += journal.recv(4096) == b"MESSAGE=names\n"
         writer.close()
+
+
+def test_a_flush_returns_when_the_lines_are_in_the_socket(tmp_path) -> None:
+    path = str(tmp_path / "journal")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.bind(path)
+        with closing(JournalWriter(path)) as writer:
+            for number in map(str, range(100)):
+                writer.put(LogLine("Deleting files", "info", {}, [("FILENAME", number)], None))
+                writer.flush()
+                assert journal.recv(100, socket.MSG_DONTWAIT) == f"FILENAME={number}\n".encode()

@@ -23,6 +23,7 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
+from agent.base.outage import Outage
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import JoinResponse, check_same_kind
 from agent.cluster.membership.change_runner import ChangeRunner, MembershipChange
@@ -402,12 +403,11 @@ class MembershipManager:
 
 async def _retry_write(write: Callable[[], Awaitable[None]]) -> None:
     """Repeat an idempotent write until the disk accepts it."""
-    logged = ""
+    outage = Outage()
     while True:
         try:
             return await write()
         except Unavailable as err:
-            if err.reason != logged:
+            if outage.should_log(err.reason):
                 log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
-            logged = err.reason
             await asyncio.sleep(RETRY_DELAY)

@@ -70,6 +70,8 @@ class CopyChecker:
         self._save_lock = asyncio.Lock()
         self._announced: dict[str, tuple[CopyState, FoundFile | None]] = {}
         """What the callbacks were last told about each file that an object names."""
+        self._seen = set[str]()
+        """The files that this head has had since objects name them."""
         self._callbacks: list[Callable[[], object]] = []
         self.progress: FileProgress | None = None
         """The progress of the running `check`."""
@@ -183,6 +185,10 @@ class CopyChecker:
         """Return whether an object still names the file, and nothing has read it since."""
         return copy.filename in self._announced and await self._last_reading(copy.filename) is copy.reading
 
+    async def has_had(self, filename: str) -> bool:
+        """Return whether this head has had a needed file. Across a restart, only a reading shows that."""
+        return filename in self._seen or await self._last_reading(filename) is not None
+
     async def list_files_with(self, checksum: Checksum) -> list[str]:
         """Return the files that had this checksum when they were last read."""
         readings = await self._load()
@@ -212,6 +218,7 @@ class CopyChecker:
                 del readings[name]
                 self._is_saved = False
         self._announced = {name: announced for name, announced in self._announced.items() if name in named}
+        self._seen.intersection_update(named)
 
     async def save(self) -> None:
         """Write the readings to the disk. If that is full, they stay in memory until the next call."""
@@ -269,6 +276,7 @@ class CopyChecker:
         current = {copy.filename: (copy.state, copy.found) for copy in copies if copy.file.fields}
         if any(self._announced.get(name) != state for name, state in current.items()):
             self._announced |= current
+            self._seen.update(name for name, (_, found) in current.items() if found)
             for callback in self._callbacks:
                 callback()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import time
@@ -201,6 +202,8 @@ class LocalFileStore:
 
     async def purge(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:
         """Delete each file from the trash."""
+        if files:
+            await asyncio.to_thread(file_log.announce_deletion, [file.filename for file in files])
         return await self._for_each_trashed(files, TrashDirectory.delete)
 
     async def reset_trash_age(self, files: Sequence[TrashedFile]) -> None:

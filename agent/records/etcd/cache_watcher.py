@@ -14,6 +14,7 @@ import structlog
 
 from agent.base.errors import AgentError
 from agent.base.json_codec import JSON_ERRORS
+from agent.base.outage import Outage
 from agent.records.etcd.cache import ALL_KINDS, Cache, KeyChange
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere
@@ -62,12 +63,12 @@ class CacheWatcher:
 
     async def run(self) -> None:
         """Watch for ever."""
-        logged = ""
+        outage = Outage()
         while True:
             try:
                 if not self.can_resume:
                     await self._load_snapshot()
-                    logged = ""
+                    outage.end()
                 await self._watch()
             except (Compacted, _SnapshotRequired):
                 self.can_resume = False
@@ -80,9 +81,8 @@ class CacheWatcher:
             except RetryElsewhere:
                 await asyncio.sleep(RETRY_DELAY)
             except AgentError as err:
-                if err.reason != logged:
+                if outage.should_log(err.reason):
                     log.warning("Database cannot be followed", reason=err.reason)
-                logged = err.reason
                 await asyncio.sleep(ERROR_DELAY)
 
     def switch_member(self) -> None:

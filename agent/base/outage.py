@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from time import monotonic
 
 MAX_LOGGED_REASONS = 5
@@ -14,16 +15,16 @@ _MAX_CLIENTS = 256
 class Outage:
     """A period in which every attempt fails. Times are monotonic seconds.
 
-    The first failures are not logged, because they may be over soon. After that each reason is logged once.
+    Each reason is logged once. A delay leaves out the first failures, which may be over soon.
     """
 
-    def __init__(self, began: float, max_reasons: int = MAX_LOGGED_REASONS) -> None:
+    def __init__(self, began: float = 0.0, max_reasons: int = MAX_LOGGED_REASONS) -> None:
         """`max_reasons` limits the messages if the reasons come from another machine."""
         self.began = began
         self._max_reasons = max_reasons
         self._logged_reasons: set[str] = set()
 
-    def should_log(self, reason: str, now: float, delay: float) -> bool:
+    def should_log(self, reason: str, now: float = inf, delay: float = 0.0) -> bool:
         """Return whether to log this failure. Nothing is logged in the first `delay` seconds."""
         is_known = reason in self._logged_reasons or len(self._logged_reasons) == self._max_reasons
         if now - self.began < delay or is_known:
@@ -31,9 +32,10 @@ class Outage:
         self._logged_reasons.add(reason)
         return True
 
-    def should_log_recovery(self) -> bool:
-        """Return whether to log the end of the outage: once, if a failure was logged."""
-        was_logged, self._logged_reasons = bool(self._logged_reasons), set()
+    def end(self) -> bool:
+        """Note a success. Returns whether to log the recovery: once, if a failure was logged."""
+        was_logged = bool(self._logged_reasons)
+        self._logged_reasons.clear()
         return was_logged
 
 

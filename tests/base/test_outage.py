@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.log.outage import Outage
+from agent.base.outage import Outage
 
 TIMEOUT = 5.0
 
@@ -10,15 +10,15 @@ TIMEOUT = 5.0
 def test_a_short_outage_is_not_logged() -> None:
     outage = Outage(100.0)
     assert not any(outage.should_log("refused", 100.0 + second, TIMEOUT) for second in range(5))
-    assert not outage.should_log_recovery()
+    assert not outage.end()
 
 
 def test_each_reason_is_logged_once() -> None:
     outage = Outage(100.0)
     output = [outage.should_log(why, 105.0 + n, TIMEOUT) for n, why in enumerate(["a", "a", "b", "a", "b"])]
     assert output == [True, False, True, False, False]
-    assert outage.should_log_recovery()
-    assert not outage.should_log_recovery()
+    assert outage.end()
+    assert not outage.end()
 
 
 def test_the_number_of_logged_reasons_is_limited() -> None:
@@ -29,4 +29,4 @@ def test_the_number_of_logged_reasons_is_limited() -> None:
 def test_the_limit_can_be_one_reason() -> None:
     outage = Outage(100.0, max_reasons=1)
     assert sum(outage.should_log(f"reason {number}", 200.0, TIMEOUT) for number in range(100)) == 1
-    assert outage.should_log_recovery()
+    assert outage.end()
