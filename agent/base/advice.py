@@ -258,3 +258,8 @@ def read_steps(steps: Any) -> tuple[AdviceStep, ...]:
         )
     except (KeyError, TypeError):
         return ()
+
+
+def new_token_command(*permissions: str) -> Command:
+    """Return the command that prints a token with these permissions, or else with that to list the heads."""
+    return ctl("token", "--lifespan", "1h", "--permissions", ",".join(sorted(permissions)) or "HeadsRead", root=True)

@@ -67,6 +67,11 @@ def _units(line: dict[str, Any]) -> list[str | None]:
     return unit if isinstance(unit, list) else [unit]
 
 
+def _spellings(line: dict[str, Any], field: str) -> tuple[object, object]:
+    """Return the value of a field, and the name of the head whose uid that is."""
+    return line.get(field), line.get(f"{field.removesuffix('_uid')}_name")
+
+
 def _matches(line: dict[str, Any], arguments: Namespace, units: set[str]) -> bool:
     if units and units.isdisjoint(_units(line)):
         return False
@@ -78,7 +83,7 @@ def _matches(line: dict[str, Any], arguments: Namespace, units: set[str]) -> boo
     }
     least = "error" if arguments.priority == "err" else arguments.priority or "debug"
     is_severe = line["level"] not in _LEVELS[_LEVELS.index(least) + 1 :]
-    return is_severe and all(line.get(name) == value for name, value in wanted.items() if value is not None)
+    return is_severe and all(value in _spellings(line, name) for name, value in wanted.items() if value is not None)
 
 
 def _format_line(line: dict[str, Any]) -> str:

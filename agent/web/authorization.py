@@ -14,7 +14,7 @@ import structlog
 from aiohttp import web
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, new_token_command
 from agent.base.environment import Clock
 from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import LiveConfig
@@ -148,7 +148,7 @@ class Authorizer:
                 )
 
     def _authorize_token(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
-        claims = self._verify_token(_bearer_token(credentials), self._members(), self._clock.now())
+        claims = self._verify_token(_bearer_token(credentials, route), self._members(), self._clock.now())
         check_permission(claims, route.permission)
         return replace(connection.caller, claims=claims)
 
@@ -189,11 +189,13 @@ def _authorize_unix_socket(route: Route, caller: Caller) -> Caller:
     return caller
 
 
-def _bearer_token(values: Sequence[str]) -> str:
+def _bearer_token(values: Sequence[str], route: Route) -> str:
     if not values:
+        permissions = [route.permission] if route.permission else []
         raise Unauthorized(
             Message(
-                "this route needs a token. Run {}, and send: Authorization: Bearer <token>", ctl("token", root=True)
+                "this route needs a token. Run {}, and send: Authorization: Bearer <token>",
+                new_token_command(*permissions),
             )
         )
     scheme, _, token = values[0].partition(" ")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.advice import Message, Text, new_token_command
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
@@ -83,7 +83,11 @@ def is_valid_subject(text: str) -> bool:
 def issuer_key(issuer: object, members: ClusterMembers) -> str:
     """Return the `ssh_public` of the head that a token names as its issuer. Raises Unauthorized."""
     if not isinstance(issuer, str) or not _UID.fullmatch(issuer):
-        raise Unauthorized("the token does not name its issuer (iss)")
+        raise Unauthorized(
+            Message(
+                "the token does not name its issuer (iss). Only the agent's own tokens count: {}", new_token_command()
+            )
+        )
     head = members.heads.get(issuer)
     if head is not None:
         return head.ssh_public
@@ -128,11 +132,15 @@ def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> No
     """Raise RejectedToken for a token that is revoked, expired or not valid yet. Allows for `LEEWAY`."""
     if claims.token_id in members.revoked:
         raise RejectedToken(
-            claims, Message("the token was revoked. For a new one, run: {}", ctl("token", root=True)), code="revoked"
+            claims,
+            Message("the token was revoked. For a new one, run: {}", new_token_command(*claims.permissions)),
+            code="revoked",
         )
     if now - LEEWAY >= claims.expires:
         raise RejectedToken(
-            claims, Message("the token has expired. For a new one, run: {}", ctl("token", root=True)), code="expired"
+            claims,
+            Message("the token has expired. For a new one, run: {}", new_token_command(*claims.permissions)),
+            code="expired",
         )
     if claims.not_before is not None and now + LEEWAY < claims.not_before:
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")

@@ -22,6 +22,7 @@ def command(*words: str, units: tuple[str, ...] = ()) -> str:
     [
         ("", "--lines=100 --no-pager"),
         ("-f -n 5", "--lines=5 --no-pager --follow"),
+        ("-p Error..warn", "--lines=100 --no-pager --priority=err..warning"),
         ("--since -1h", "--since=-1h"),
         ("--since 1h", "--since=-3600s"),
         ("--since 1h30min -n 5", "--lines=5 --since=-5400s"),
@@ -68,7 +69,11 @@ def test_logs_trusts_only_lines_of_the_agent_systemd_and_root() -> None:
         f"_PID=1 UNIT={unit}-etcd.service",
         f"_SYSTEMD_UNIT={unit}-etcd.service",
     ]
-    assert command("--peer", "p", units=("dhcpd.service",)).partition("--no-pager ")[2].split(" + ") == [
-        f"_SYSTEMD_UNIT={unit}.service UNIT=dhcpd.service PEER=p",
-        "SYSLOG_IDENTIFIER=cw-headctl _UID=0 UNIT=dhcpd.service PEER=p",
+    assert command("--peer", "local", units=("dhcpd.service",)).partition("--no-pager ")[2].split(" + ") == [
+        f"_SYSTEMD_UNIT={unit}.service UNIT=dhcpd.service PEER=local",
+        "SYSLOG_IDENTIFIER=cw-headctl _UID=0 UNIT=dhcpd.service PEER=local",
     ]
+
+
+def test_a_head_without_a_record_is_found_by_its_name() -> None:
+    assert " PEER_NAME=head2 HEAD_NAME=head3 " in command("--head-uid", "head3", "--peer", "head2")

@@ -2,7 +2,7 @@
 
 1. Within a minute, `status` names the dependency and the next step. One that is only slow raises no finding.
 2. The features that do not use it still work, and the agent leaks no threads, descriptors or memory.
-3. When it is back, the head recovers without a command.
+3. When it is back, the head recovers without a command. The advised commands run as printed.
 4. The journal has the subject and the cause of the fault, and its end. Skipped time shortens the doctor's interval.
 
 A dependency can be gone, hung, slow, full or read-only. The tests leave out the faults that it cannot have.
@@ -17,6 +17,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from agent.doctor.finding_log import CONFIRMATION_TIME
+from tests.faults.advice import try_command
 from tests.faults.heads import Head, Usage
 from tests.support.web.exposition import PROMTOOL
 
@@ -80,8 +81,12 @@ async def is_well(head: Head) -> None:
             await asyncio.sleep(0.1)
     assert unready == []
     while head.named:
-        events = await _wait_for_journal(head, head.named.pop(), lambda events: events[-1:] == ["cleared"])
+        finding = head.named.pop()
+        events = await _wait_for_journal(head, finding, lambda events: events[-1:] == ["cleared"])
         assert events[0] == "raised"
+        for step in (*finding["detail_steps"], *finding["steps"]):
+            for words in filter(None, [step["command"], *(chained["words"] for chained in step["chained"])]):
+                await asyncio.to_thread(try_command, head.daemon.unix, words)
 
 
 async def _wait_for_journal(head: Head, finding: dict[str, Any], accept: Callable[[list[str]], bool]) -> list[str]:

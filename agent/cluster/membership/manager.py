@@ -361,7 +361,7 @@ class MembershipManager:
             reason=origin.reason,
             backup=backup.name,
             others=others,
-            todo="make new tokens (cw-headctl token). If another head returns, join it again with --force",
+            todo="make new tokens. If another head returns, join it again with --force",
         )
         self._restart()
         return RecoveryResult(**asdict(origin), records=count, others=others, backup=backup)

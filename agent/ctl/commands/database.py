@@ -8,7 +8,7 @@ from collections import Counter
 
 from msgspec.structs import asdict
 
-from agent.base.advice import Message, Text, ctl, head, moment
+from agent.base.advice import Message, Text, ctl, head, moment, new_token_command
 from agent.base.endpoint import Data, Endpoint
 from agent.base.errors import InvalidValue
 from agent.base.formatting import format_bytes, join_some
@@ -310,7 +310,7 @@ def recover(arguments: Namespace) -> CommandResult:
     wait_for_restart(agent, info.run, doing)
     lines = [
         Message(
-            "This head continues alone with {} records. Make new tokens: {}", data.records, ctl("token", root=True)
+            "This head continues alone with {} records. Make new tokens, such as: {}", data.records, new_token_command()
         ),
         *describe_source(data),
         f"The backup is {data.backup.name}.",

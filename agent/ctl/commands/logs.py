@@ -19,6 +19,9 @@ from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.services.names import find_logged_units
 from agent.log.journal_query import can_read_journal, has_output, range_options
 
+_PRIORITIES = {"error": "err", "warn": "warning", "critical": "crit", "emergency": "emerg"}
+"""The names that journalctl has for the usual ones."""
+
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
@@ -37,7 +40,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         "--priority",
         "-p",
         metavar="LEVEL",
-        type=str.lower,
+        type=_parse_priority,
         help="only lines of this priority or higher, such as warning",
     )
     parser.add_argument("--explain", "-x", action="store_true", help="add what each line means, and what to do")
@@ -61,9 +64,18 @@ def show_logs(arguments: Namespace) -> None:
     run_journalctl(journalctl_command(arguments, units), arguments)
 
 
+def _parse_priority(text: str) -> str:
+    return "..".join(_PRIORITIES.get(level, level) for level in text.lower().split(".."))
+
+
+def _is_head_name(value: str | None) -> bool:
+    """Return False for a uid, an address, and `local`."""
+    return value is not None and not re.fullmatch(r"local|[a-z0-9]{32}|[\d.]+|.*:.*", value)
+
+
 def _find_uid(arguments: Namespace, name: str | None) -> str | None:
     """Return the uid of the head with this name. Keep other values: the journal also has former heads and addresses."""
-    if name is None or name == "local" or re.fullmatch(r"[\d.]+|.*:.*", name):
+    if name is None or not _is_head_name(name):
         return name
     try:
         return find_head(replace(arguments.agent, timeout=arguments.timeout or 3.0), name)
@@ -97,8 +109,9 @@ def _match_groups(arguments: Namespace, units: Sequence[str]) -> Iterator[list[s
     """Yield groups of matches. Each contains a field that only journald or root can set."""
     fields = {
         "REQUEST_ID": arguments.request,
-        "PEER": arguments.peer,
-        "HEAD_UID": arguments.head_uid,
+        # A former head has no record, and a stopped agent tells no uid. The lines still have the name.
+        "PEER_NAME" if _is_head_name(arguments.peer) else "PEER": arguments.peer,
+        "HEAD_NAME" if _is_head_name(arguments.head_uid) else "HEAD_UID": arguments.head_uid,
         "AUDIT": "1" if arguments.audit else None,
     }
     matches = [f"UNIT={unit}" for unit in units]  # Matches of the same field are alternatives.

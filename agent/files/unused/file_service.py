@@ -155,7 +155,7 @@ class FileService:
                     search = await self._search(filenames, modified or {}, overrule=overrule)
                     refusal = _safety_refusal(search)
                     if refusal and not force:
-                        raise Conflict(refusal, code="suspicious")
+                        raise Conflict(f"{refusal} (An HTTP client confirms that with ?force=1.)", code="suspicious")
                     return await self._remove(search, lock)
             finally:
                 self._removal_progress = None
