@@ -26,6 +26,7 @@ from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner
 from agent.services.actions.runner import ActionRunner
 from agent.services.journal.exit_log import ExitLog
+from agent.services.journal.incidents import Incidents
 from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.restart.policy import DecisionType
@@ -86,6 +87,7 @@ class Supervisor:
         self._loop = loops.add("services", _INTERVAL)
         self._saved = SavedStateFile(state_file)
         self._permissions = Permissions(disks, live)
+        self._incidents = Incidents()
         self.restarter = Restarter(
             manager,
             live,
@@ -96,15 +98,18 @@ class Supervisor:
             restart_wanted,
             self._permissions,
             loops.jobs,
+            self._incidents,
         )
         self.last_lines = LastLines(manager, user_units=live.mode.systemd is SystemdAccess.USER)
         self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions, self.last_lines)
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved, loops.jobs)
         self.table = UnitTable(manager, clock)
         self._units = self.table.units
-        self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health)
+        self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health, self._incidents)
         self.events = self.states.events
-        self._exit_log = ExitLog(manager, self.last_lines, clock, loops.jobs, self._is_missed)
+        self._exit_log = ExitLog(
+            manager, self.last_lines, clock, loops.jobs, self._incidents, self.table, self.states, self.restarter
+        )
         self._table_json = b""
         self._table_json_revision = -1
         self._first_snapshot = asyncio.Event()
@@ -148,6 +153,7 @@ class Supervisor:
                 group.create_task(run_forever(self._exit_log.run))
         finally:
             self.restarter.cancel_timer()
+            self.states.change_log.close()
 
     def begin_stop(self) -> None:
         """End the wait for running requests. The agent finishes them after its restart."""
@@ -280,16 +286,20 @@ class Supervisor:
                     return  # another request has changed the unit
                 self.restarter.record_restart(name)
                 action = ServiceAction.RESTART if is_up(unit) else ServiceAction.START
-                result = await self.action_runner.run(action, name, self._live.config.services.timeout, replace=False)
+                timeout = self._live.config.services.timeout
+                is_logged = not self._incidents.is_crash_looping(name)
+                result = await self.action_runner.run(action, name, timeout, replace=False, is_logged=is_logged)
         except AgentError:
             return  # the next `run_once` decides again
         if result.result is ActionStatus.DONE:
-            log.info("Unit started again", unit=name, took=result.took)
+            if is_logged:  # In a crash loop, a start proves nothing.
+                log.info("Unit started again", unit=name, took=result.took)
         elif result.result is ActionStatus.SKIPPED and action is ServiceAction.RESTART:
             self.restarter.stop_awaiting_job(name)
         else:
             self.states.start_errors[name] = result.explanation or str(result.result)
-            log.warning("Unit could not be started again", unit=name, reason=result.detail)
+            if self._incidents.should_log(name, str(result.detail), self._clock.monotonic()):
+                log.warning("Unit could not be started again", unit=name, reason=result.detail)
         self.states.refresh(name)
 
     def _on_event(self, event: UnitEvent) -> None:
@@ -363,8 +373,3 @@ class Supervisor:
         self.states.forget(name)
         self._exit_log.forget(name)
         log.info("Service vanished", unit=name)
-
-    def _is_missed(self, name: str) -> bool:
-        """Return whether a unit is down although it should run."""
-        unit = self._units.get(name)
-        return unit is not None and unit.has_ended and self.states.assess(unit).should_run

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 import structlog
 
@@ -15,19 +15,25 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError
 from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
-from agent.services.journal.last_lines import START_SLACK, LastLines
+from agent.services.journal.incidents import Incident, Incidents
+from agent.services.journal.last_lines import START_SLACK, LastLines, select_headline
+from agent.services.restart.restarter import Restarter
 from agent.services.state.advice import advise_reading, advise_restart_always
-from agent.services.state.failure_cause import describe_cause
+from agent.services.state.failure_cause import NOT_STARTED, describe_cause, summarize_cause
 from agent.services.state.unit_status import ONE_SHOT, has_failed_result, is_between_runs
+from agent.services.table.tracker import StateTracker
+from agent.services.table.units import UnitTable
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 
 JOB = "service exit"
-_FIRST_PAUSE = 1.0
-_MAX_PAUSE = 60.0
-"""Seconds between two lines about one service. The pause doubles while the service keeps exiting."""
+_POLL_INTERVAL = 1.0
+"""How often an open incident is checked for a summary or its end, in seconds."""
+_BURST_GAP = 0.5
+_MAX_BURST = 3.0
+"""Seconds. By default, systemd starts a service five times in quick succession. These exits share a line."""
 
 
 @dataclass(slots=True)
@@ -38,6 +44,14 @@ class _Run:
     """None if it had failed before the agent saw it."""
     next_start: float = math.inf
     is_stop_requested: bool = False
+    reload_job: int = 0
+    """The id of the job of its last reload."""
+    ended_in_reload: bool = False
+    has_failed: bool = False
+
+    def has_job(self, old: Unit, unit: Unit) -> bool:
+        """Return whether a job explains the end of this run. A reload must not end it."""
+        return bool({old.job_id, unit.job_id} - {0, self.reload_job})
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +63,20 @@ class _Exit:
     run: _Run
     count: int
     """The exits that this one stands for."""
+    at: float
+    """In the time of the event loop."""
+
+    @property
+    def is_requested(self) -> bool:
+        """True if the service has failed during a requested stop."""
+        return has_failed_result(self.unit) and (self.run.is_stop_requested or self.unit.stop_requested)
+
+
+class _Cause(NamedTuple):
+    """What systemd and the journal know about an exit."""
+
+    exit_description: str
+    lines: tuple[str, ...]
 
 
 class ExitLog:
@@ -60,14 +88,19 @@ class ExitLog:
         last_lines: LastLines,
         clock: Clock,
         jobs: JobMonitor,
-        is_missed: Callable[[str], bool],
+        incidents: Incidents,
+        table: UnitTable,
+        states: StateTracker,
+        restarter: Restarter,
     ) -> None:
-        """`is_missed` returns whether a unit is down now although it should run."""
         self._manager = manager
         self._last_lines = last_lines
         self._clock = clock
         self._jobs = jobs
-        self._is_missed = is_missed
+        self._incidents = incidents.by_unit
+        self._units = table.units
+        self._states = states
+        self._restarter = restarter
         self._runs: dict[str, _Run] = {}
         self._waiting: dict[str, _Exit] = {}
         self._has_waiting = asyncio.Event()
@@ -78,17 +111,36 @@ class ExitLog:
             start = None if has_failed_result(unit) else _start_of(unit)
             self._runs[unit.name] = _Run(start)
         run = self._runs[unit.name]
-        if old is not None and old.active_state == "active" and not unit.is_active:
-            run.is_stop_requested = bool(old.job_id or unit.job_id)
-        if _has_failed(old, unit) or _has_exited_by_itself(old, unit):
-            earlier = self._waiting.get(unit.name)
-            count = earlier.count + 1 if earlier else 1
-            self._waiting[unit.name] = _Exit(unit, run, count)
-            self._has_waiting.set()
+        incident = self._incidents.get(unit.name)
+        if old is not None:
+            if unit.active_state == "reloading" and old.active_state != "reloading":
+                run.reload_job = unit.job_id
+            if old.is_active and not unit.is_active:
+                run.is_stop_requested = run.has_job(old, unit)
+                run.ended_in_reload = old.active_state == "reloading"
+        if incident and unit.is_active and (old is None or not old.is_active):
+            incident.record_up(self._clock.monotonic())
+        if _has_failed(old, unit, run) or _has_exited_by_itself(old, unit, run):
+            self._record_exit(unit, run)
         elif old is not None and is_between_runs(old) and not is_between_runs(unit):
             # An exit that waits shares this object. Its lines must end where those of the new run begin.
             run.next_start = self._clock.now().timestamp()
             self._runs[unit.name] = _Run(_start_of(unit))
+            if incident:
+                incident.record_start(is_automatic=unit.restarts > 0 or self._restarter.is_restarting(unit.name))
+
+    def _record_exit(self, unit: Unit, run: _Run) -> None:
+        run.has_failed = has_failed_result(unit)
+        earlier = self._waiting.get(unit.name)
+        count = earlier.count + 1 if earlier else 1
+        ended = _Exit(unit, run, count, asyncio.get_running_loop().time())
+        if not ended.is_requested:
+            now = self._clock.monotonic()
+            self._incidents.setdefault(unit.name, Incident(now)).record_exit(unit, now)
+        elif earlier and not earlier.is_requested:
+            return  # An unclean stop must not replace the cause of a crash.
+        self._waiting[unit.name] = ended
+        self._has_waiting.set()
 
     def forget(self, name: str) -> None:
         """Forget a unit that no longer exists. An exit that waits is still logged."""
@@ -99,11 +151,9 @@ class ExitLog:
         busy: set[str] = set()
 
         async def log_exits(name: str) -> None:
-            pause = _FIRST_PAUSE
-            while ended := self._waiting.pop(name, None):
-                await self._jobs.run_detached(JOB, partial(self._log, ended), short_name(name))
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, _MAX_PAUSE)
+            while name in self._waiting or name in self._incidents:
+                await self._jobs.run_detached(JOB, partial(self._log_if_due, name), short_name(name))
+                await asyncio.sleep(_POLL_INTERVAL)
             busy.remove(name)
 
         async with asyncio.TaskGroup() as group:
@@ -114,29 +164,73 @@ class ExitLog:
                     busy.add(name)
                     group.create_task(log_exits(name))
 
-    async def _log(self, ended: _Exit) -> None:
+    async def _log_if_due(self, name: str) -> None:
+        incident = self._incidents.get(name)
+        is_due = incident is None or incident.is_line_due(self._clock.monotonic()) or self._is_over(name, incident)
+        if is_due and name in self._waiting:
+            await self._log_burst(name)
+        if incident and name not in self._waiting and self._is_over(name, incident):
+            del self._incidents[name]
+            if incident.is_crash_loop and (unit := self._units.get(name)):
+                log.info("Crash loop ended", unit=name, state=unit.active_state, total_exits=incident.exits)
+                self._states.change_log.catch_up(name)
+
+    def _is_over(self, name: str, incident: Incident) -> bool:
+        unit = self._units.get(name)
+        will_restart = self._restarter.is_restarting(name) or self._restarter.next_restart(name) is not None
+        return unit is None or incident.is_over(unit, self._clock.monotonic(), will_restart=will_restart)
+
+    async def _log_burst(self, name: str) -> None:
+        """Log the exit that waits, together with those that follow at once."""
+        first = self._waiting[name]
+        now = asyncio.get_running_loop().time
+        deadline = now() + _MAX_BURST
+        try:
+            cause = await self._read_cause(first)  # Before the wait: the next run displaces the evidence.
+            while (pause := min(self._waiting[name].at + _BURST_GAP, deadline) - now()) > 0:  # noqa: ASYNC110  A debounce.
+                await asyncio.sleep(pause)
+        finally:  # A bug must not be repeated at each poll.
+            ended = self._waiting.pop(name)
+            if incident := self._incidents.get(name):
+                incident.record_line(self._clock.monotonic())
+        total = incident.exits if incident and not ended.is_requested else 1
+        if ended is not first:
+            cause = await self._read_cause(ended)
+        self._log(ended, cause, total)
+
+    def _log(self, ended: _Exit, cause: _Cause, total: int) -> None:
         unit = ended.unit
         run = ended.run
-        reason = describe_cause(unit, await self._read_exit(ended))
-        if run.start is None:
-            lines = await self._last_lines.of_last_run(unit)
-        else:
-            lines = await self._last_lines.after_exit([unit], run.start, lambda: run.next_start)
+        when = " during a reload" if run.ended_in_reload else ""
         fields = {
             "unit": unit.name,
-            "reason": reason,
-            "journal": lines or None,
+            "reason": describe_cause(unit, cause.exit_description) + when,
+            "summary": summarize_cause(unit, cause.exit_description) + when,
+            "error_line": select_headline(unit, cause.lines),
+            "journal": cause.lines or None,
             "exits": ended.count if ended.count > 1 else None,
+            "total_exits": total if total > 1 else None,
         }
-        if not has_failed_result(unit):
-            if run.next_start == math.inf and self._is_missed(unit.name):
-                log.warning("Service exited", **fields, todo=str(advise_restart_always(unit.name)))
-            else:
-                log.info("Service exited", **fields)
-        elif run.is_stop_requested or unit.stop_requested:
+        if ended.is_requested:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)
-        else:
+        elif has_failed_result(unit):
             log.warning("Service failed", **fields, result=unit.result, todo=str(advise_reading(unit.name)))
+        elif run.next_start == math.inf and self._is_missed(unit.name):
+            log.warning("Service exited", **fields, todo=str(advise_restart_always(unit.name)))
+        else:
+            log.info("Service exited", **fields)
+
+    def _is_missed(self, name: str) -> bool:
+        """Return whether a unit is down although it should run."""
+        unit = self._units.get(name)
+        return unit is not None and unit.has_ended and self._states.assess(unit).should_run
+
+    async def _read_cause(self, ended: _Exit) -> _Cause:
+        run = ended.run
+        description = await self._read_exit(ended)
+        if run.start is None:
+            return _Cause(description, await self._last_lines.of_last_run(ended.unit))
+        return _Cause(description, await self._last_lines.after_exit([ended.unit], run.start, lambda: run.next_start))
 
     async def _read_exit(self, ended: _Exit) -> str:
         """Only the details know of commands such as ExecStartPre=, but systemd resets them at the next start."""
@@ -151,7 +245,7 @@ def _start_of(unit: Unit) -> float:
     return unit.since / 1e6 - START_SLACK
 
 
-def _has_failed(old: Unit | None, unit: Unit) -> bool:
+def _has_failed(old: Unit | None, unit: Unit, run: _Run) -> bool:
     """Return whether a change is a new failure. Without `old`, the unit has failed before the agent saw it."""
     if not has_failed_result(unit) or not is_between_runs(unit):
         return False
@@ -159,13 +253,15 @@ def _has_failed(old: Unit | None, unit: Unit) -> bool:
         return unit.active_state != "inactive"  # A stop during the wait for a restart leaves the result as it is.
     if not is_between_runs(old):
         return True
+    if run.has_failed and unit.restarts and unit.result != NOT_STARTED:
+        return False  # systemd has reached its start limit. The last exit is already counted.
     # A start can fail before there is a process.
     return unit.active_state == "failed" and old.active_state != "failed"
 
 
-def _has_exited_by_itself(old: Unit | None, unit: Unit) -> bool:
+def _has_exited_by_itself(old: Unit | None, unit: Unit, run: _Run) -> bool:
     """Return whether a daemon has ended without an error and without a job."""
     if old is None or is_between_runs(old) or not is_between_runs(unit):
         return False
     # Without `main_exit`, the agent has missed signals, and so perhaps a stop job.
-    return bool(unit.main_exit) and not (old.job_id or unit.job_id) and unit.type != ONE_SHOT
+    return bool(unit.main_exit) and not run.has_job(old, unit) and unit.type != ONE_SHOT

@@ -14,7 +14,7 @@ from agent.base.formatting import strip_colours
 from agent.services.journal.reader import read_entries
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
 from agent.services.state.failure_cause import NOT_STARTED
-from agent.services.state.unit_status import awaits_auto_restart
+from agent.services.state.unit_status import awaits_auto_restart, has_failed_result
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
@@ -29,6 +29,13 @@ _ERROR_PRIORITIES = ("0", "1", "2", "3")
 _WARNING_PRIORITIES = (*_ERROR_PRIORITIES, "4")
 _ERROR_WORDS = re.compile(r"(?i)error|fail|fatal|cannot|can't|could not|unable|denied|invalid|no such|\bline \d")
 """What a program writes to its standard error has the priority `info` in the journal."""
+_PID_FILE_ERROR = re.compile(r"PID file|New main PID")
+"""systemd logs these with the priority `info`, and also for a PID file that only comes late."""
+_NOT_READY_RESULTS = ("protocol", "timeout")
+_SYSTEMD_VERDICT = re.compile(r"Failed with result|Failed to start \S+\.service|Main process exited|Start request rep")
+"""These lines only repeat the result."""
+_TRACEBACK_FRAME = re.compile(r'File ".*", line \d')
+_FILE_POSITION = re.compile(r"(?i)\bline \d")
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
@@ -62,17 +69,38 @@ class _CachedRead(NamedTuple):
         return self.task.done() and (self.since != unit.since or now - self.began > _MAX_CACHE_AGE)
 
 
-def select_lines(entries: Iterable[Mapping[str, str]], *, has_run: bool = True) -> tuple[str, ...]:
+def select_lines(
+    entries: Iterable[Mapping[str, str]], *, has_run: bool = True, was_ready: bool = True
+) -> tuple[str, ...]:
     """Return the lines that explain a failure best, in their order. They are printable.
 
     They are those of the program. If it has written none or has not run, they are systemd's warnings.
+    If systemd has waited for it in vain, its complaint about the PID file follows.
     """
     entries = list(entries)
-    if has_run and (lines := _select_errors(filter(_is_of_program, entries))):
-        return lines
-    return _select_errors(
-        entry for entry in entries if not _is_of_program(entry) and entry.get("PRIORITY") in _WARNING_PRIORITIES
-    )
+    of_systemd = [entry for entry in entries if not _is_of_program(entry)]
+    lines = _select_errors(filter(_is_of_program, entries)) if has_run else ()
+    if not lines:
+        lines = _select_errors(entry for entry in of_systemd if entry.get("PRIORITY") in _WARNING_PRIORITIES)
+    if not was_ready:
+        lines += _select_errors(entry for entry in of_systemd if _PID_FILE_ERROR.search(entry["MESSAGE"]))
+    return tuple(dict.fromkeys(lines))
+
+
+def select_headline(unit: Unit, lines: Sequence[str]) -> str | None:
+    """Return the one of the selected lines that most likely names the cause of a failure."""
+    if not has_failed_result(unit) or unit.main_exit == "signal KILL":
+        return None  # The program had no error to report, or no time.
+    lines = [line.removeprefix(f"{unit.name}: ") for line in lines]
+    lines = [line for line in lines if not _SYSTEMD_VERDICT.match(line) and not _TRACEBACK_FRAME.match(line)]
+    patterns = [_FILE_POSITION, _ERROR_WORDS]
+    if unit.result in _NOT_READY_RESULTS:
+        patterns.insert(1, _PID_FILE_ERROR)
+    for pattern in patterns:
+        # Later errors tend to be consequences of the first.
+        if line := next(filter(pattern.search, lines), None):
+            return line
+    return lines[-1] if lines and unit.result == "exit-code" else None
 
 
 def _is_of_program(entry: Mapping[str, str]) -> bool:
@@ -160,4 +188,5 @@ class LastLines:
             entries = [entry for entry in entries if start <= int(entry["__REALTIME_TIMESTAMP"]) / 1e6 < end()]
             if any(map(_is_of_program, entries)):
                 break
-        return select_lines(entries, has_run=has_run)
+        was_ready = all(unit.result not in _NOT_READY_RESULTS for unit in units)
+        return select_lines(entries, has_run=has_run, was_ready=was_ready)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+
+import structlog
 
 from agent.base.errors import TimedOut, Unavailable
 from agent.services.saved_state import SavedStateFile
-from agent.services.state.unit_status import ONE_SHOT, is_enabled
+from agent.services.state.advice import advise_reading
+from agent.services.state.unit_status import ONE_SHOT, is_enabled, join_short_names
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit, UnitDetails
+
+log = structlog.get_logger()
 
 _SERVICE = ".service"
 
@@ -24,6 +29,8 @@ class DependencyFailures:
         self._never_run: set[str] = set()
         """Units that had not run after a time in which the agent got no signals."""
         self._is_after_boot = False
+        self._down_requirements: dict[str, Sequence[str]] = {}
+        """Unit -> the required units that were down at the last search."""
 
     @property
     def has_stopping_units(self) -> bool:
@@ -32,6 +39,8 @@ class DependencyFailures:
 
     def reason(self, name: str) -> str:
         """Why a unit is down, if it waits for a required unit. Otherwise empty."""
+        if down := self._down_requirements.get(name):
+            return f"a unit that it requires is down: {join_short_names(down)}"
         if name in self._saved.state.waiting:
             return "a unit that it requires was down"
         return ""
@@ -47,6 +56,8 @@ class DependencyFailures:
 
     def on_change(self, old: Unit | None, unit: Unit) -> bool:
         """Record a change of a unit. Returns whether the restart policy should run soon."""
+        if unit.active_state != "inactive":
+            self._down_requirements.pop(unit.name, None)
         has_failed = unit.active_state == "failed" and not unit.stop_requested
         restarts_before = old.restarts if old is not None else 0
         if has_failed or unit.restarts > restarts_before:
@@ -77,7 +88,21 @@ class DependencyFailures:
             down = [other for other in details.requires if other in units and _is_down_and_enabled(units[other])]
             if not details.missing_requirements and not down:
                 startable.append(name)
+        await self._name_requirements(units)
         return startable
+
+    async def _name_requirements(self, units: Mapping[str, Unit]) -> None:
+        """Find the required units that keep each unit down, and log them once."""
+        for name in self._saved.state.waiting.keys() | self._down_requirements.keys():
+            down: Sequence[str] = ()
+            if name in units and units[name].active_state == "inactive":
+                details = await self._manager.read_details(name)
+                down = details.missing_requirements or _find_unmounted(details)
+            earlier = self._down_requirements.pop(name, ())
+            if down:
+                self._down_requirements[name] = down
+            if down and not earlier:
+                log.warning("Required unit is down", unit=name, requires=down, todo=str(advise_reading(down[0])))
 
     async def _find_waiting(self, units: Mapping[str, Unit]) -> None:
         """Examine the candidates. If systemd does not answer, they stay for the next search."""
@@ -104,6 +129,8 @@ class DependencyFailures:
                 continue
             if details.missing_requirements or (self._is_after_boot and await self._has_requirement_ended(details)):
                 self._saved.state.waiting[name] = units[name].since
+            elif self._is_after_boot and _find_unmounted(details):
+                self._down_requirements.setdefault(name, ())  # Only name it: a start would try to mount it.
 
     async def _has_requirement_ended(self, details: UnitDetails) -> bool:
         """Return whether a required service has ended since the boot."""
@@ -124,6 +151,11 @@ class DependencyFailures:
                 if _was_down_at(ended, bound.active_exit_time):
                     self._saved.state.waiting[other] = unit.since
                     self._ended_units.add(other)  # Further units may be bound to this one.
+
+
+def _find_unmounted(details: UnitDetails) -> list[str]:
+    """Return the required mounts that are down. One whose device is missing is inactive, and has not failed."""
+    return [name for name in details.requires if name.endswith(".mount") and name in details.also_starts]
 
 
 def _was_down_at(details: UnitDetails, moment: int) -> bool:

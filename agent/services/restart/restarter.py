@@ -13,6 +13,7 @@ from agent.base.environment import Clock
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
+from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures
 from agent.services.restart.pauses import RestartPauses
@@ -53,6 +54,7 @@ class Restarter:
         needs_restart: Callable[[Unit], bool],
         permissions: Permissions,
         jobs: JobMonitor,
+        incidents: Incidents,
     ) -> None:
         """`find` returns the current state of a unit. `start_restart(unit, cause)` does not wait for the restart."""
         self._manager = manager
@@ -63,6 +65,7 @@ class Restarter:
         self._start_restart = start_restart
         self._permissions = permissions
         self._jobs = jobs
+        self._incidents = incidents
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
         self._restart_times: dict[str, list[float]] = {}
@@ -249,7 +252,11 @@ class Restarter:
         if decision.type is DecisionType.LIMIT_REACHED:
             self.restart_counts.setdefault(unit.name, RestartCount()).limits_reached += 1
         earlier = len(self._restart_times.get(unit.name, ()))
-        _log_decision(unit, decision, self._clock.monotonic(), earlier, self._permissions.of(unit))
+        now = self._clock.monotonic()
+        topic = f"{decision.type} {decision.reason}"
+        # Each restart has a line, also in a crash loop. The back-off makes them rare.
+        if decision.type is DecisionType.RESTART or self._incidents.should_log(unit.name, topic, now):
+            _log_decision(unit, decision, now, earlier, self._permissions.of(unit))
 
 
 def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: int, permission: Permission) -> None:

@@ -9,11 +9,11 @@ NOT_STARTED = "resources"
 """The result of a service whose program systemd could not start, as when its EnvironmentFile= is missing."""
 
 _RESULTS = {
-    "timeout": "it took too long",
-    "watchdog": "it missed its watchdog",
-    "oom-kill": "it ran out of memory",
-    "protocol": "it did not report its start as its Type= requires",
-    "start-limit-hit": "it was started too often",
+    "timeout": "took too long",
+    "watchdog": "missed its watchdog",
+    "oom-kill": "ran out of memory",
+    "protocol": "did not report its start as its Type= requires",
+    "start-limit-hit": "was started too often",
 }
 """Results ($SERVICE_RESULT in systemd.exec(5)) that the exit status does not explain."""
 
@@ -30,9 +30,22 @@ def describe_cause(unit: Unit, exit_description: str) -> str:
     has_status = exit_description not in ("", CLEAN_EXIT)
     reason = _RESULTS.get(result)
     if reason and has_status:
-        return f"{reason}, and ended with {exit_description} ({result})"
+        return f"it {reason}, and ended with {exit_description} ({result})"
     if reason:
-        return f"{reason} ({result})"
+        return f"it {reason} ({result})"
     if has_status:
         return f"it ended with {exit_description} ({result})"
     return f"it failed ({result})"
+
+
+def summarize_cause(unit: Unit, exit_description: str) -> str:
+    """Return the short form of `describe_cause`, which follows the name of the service."""
+    if unit.result == NOT_STARTED:
+        return "could not be started"
+    if reason := _RESULTS.get(unit.result):
+        return reason
+    if has_failed_result(unit) and exit_description in ("", CLEAN_EXIT):
+        return f"ended with the result {unit.result}"
+    if exit_description:
+        return f"ended with {exit_description}"
+    return "ended"

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from agent.base.advice import Text
 from agent.base.environment import Clock
+from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.crash_loops import CrashLoopDetector
 from agent.services.restart.restarter import Restarter
@@ -32,6 +33,7 @@ class StateTracker:
         permissions: Permissions,
         clock: Clock,
         health: Callable[[Unit], Health | None],
+        incidents: Incidents,
     ) -> None:
         self._table = table
         self._units = table.units
@@ -41,7 +43,7 @@ class StateTracker:
         self._health = health
         self.crash_loops = CrashLoopDetector(clock)
         self.events = ServiceEvents(self.service, self._log_change)
-        self._change_log = StateChangeLog()
+        self.change_log = StateChangeLog(incidents)
         self.triggers: Sequence[Trigger] = ()
         self.start_errors: dict[str, Text] = {}
         """Unit -> why the agent could not restart it. Removed when the unit is up."""
@@ -67,7 +69,7 @@ class StateTracker:
         """Forget a unit that no longer exists."""
         self.crash_loops.forget(name)
         self.start_errors.pop(name, None)
-        self._change_log.forget(name)
+        self.change_log.forget(name)
 
     def refresh(self, name: str | None = None) -> None:
         """Publish the changes of one unit, or of all, that came from time or from the agent and not from systemd."""
@@ -109,4 +111,4 @@ class StateTracker:
             return  # A restart first resets the failure. Nobody has stopped the unit.
         if new.starting:  # The queued start would hide how the unit has ended.
             new = to_service(self._facts(replace(unit, job_id=0)))
-        self._change_log.on_change(unit, old, new)
+        self.change_log.on_change(unit, old, new)
