@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from agent.base.advice import Text
+from agent.base.advice import Message, Text
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
@@ -21,6 +21,7 @@ from agent.base.persistent_state import PersistentState
 from agent.base.service_names import full_name, short_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
+from agent.log.facts import Worded
 from agent.services.actions import own_unit
 from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner
@@ -299,7 +300,8 @@ class Supervisor:
         else:
             self.states.start_errors[name] = result.explanation or str(result.result)
             if self._incidents.should_log(name, str(result.detail), self._clock.monotonic()):
-                log.warning("Unit could not be started again", unit=name, reason=result.detail)
+                reason = Worded(Message.of(result.explanation)) if result.detail else None
+                log.warning("Unit could not be started again", unit=name, reason=reason)
         self.states.refresh(name)
 
     def _on_event(self, event: UnitEvent) -> None:

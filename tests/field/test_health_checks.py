@@ -132,7 +132,7 @@ def test_a_service_that_starts_slowly_is_not_restarted_for_ever(head: Head) -> N
 
 def test_a_service_that_hangs_is_restarted_where_the_configuration_says_so(head: Head) -> None:
     wait_for(
-        lambda: "Restarting service that fails its health check unit=clusterware-hangs-once" in head.journal(),
+        lambda: "Restarting service that fails its health check: clusterware-hangs-once" in head.journal(),
         "the restart",
     )
     wait_for(lambda: answers(head, "http://localhost:8005/"), "the service to answer")

@@ -86,7 +86,10 @@ def test_a_service_that_fails_its_health_check_is_unhealthy(units: UnitFiles) ->
 
     listing = ctl(units, "services")
     assert (row["status"], listing.returncode, "unhealthy" in listing.stdout) == ("up", 3, True)
-    wait_for(lambda: "service_state=unhealthy" in units.head.journal(), "the state in the journal")
+    wait_for(
+        lambda: "Service state changed: clusterware-web is unhealthy" in units.head.journal(),
+        "the state in the journal",
+    )
     units.head.write("/run/well", "")
     follow(units, row)
     wait_state(units, "clusterware-web", "ready")

@@ -196,9 +196,7 @@ def test_the_agent_repeated_what_must_not_be_repeated(units: UnitFiles, service:
     units.head.systemctl("start", "clusterware-never", check=False)
 
     units.wait_finding("clusterware-never", why)
-    assert (
-        "Starting failed unit again unit=clusterware-never" not in units.head.journal().rpartition("Agent started")[2]
-    )
+    assert "Starting failed unit again: clusterware-never" not in units.head.journal().rpartition("Agent started")[2]
 
 
 def test_a_restart_started_what_needs_a_person_in_rescue_mode(units: UnitFiles) -> None:

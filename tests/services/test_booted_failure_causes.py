@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import pytest
 
+from agent.log.service_events import SERVICE_EVENTS
 from tests.support.booted.unit_files import SLEEP, UnitFiles, unit_files
 from tests.support.heads import Head
-from tests.support.heads.head import wait_for
+from tests.support.heads.head import UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -30,6 +32,14 @@ def wait_logged(units: UnitFiles, *words: str) -> None:
     wait_for(is_logged, f"a line with {words}", 30)
 
 
+def logged_field(units: UnitFiles, name: str, field: str) -> list[str]:
+    """Return the values of a field in the last "Service failed" of a service."""
+    match = f"MESSAGE_ID={SERVICE_EVENTS['Service failed'].message_id}"
+    lines = units.head.run("journalctl", "--output=json", match).stdout.splitlines()
+    value = json.loads([line for line in lines if name in line][-1])[field]
+    return value if isinstance(value, list) else [value]
+
+
 def let_end(units: UnitFiles, name: str, gate: str) -> None:
     """Write the file for which a service waits. The agent misses a run that ends before it has read the new unit."""
     units.wait_seen_up(name)
@@ -49,7 +59,8 @@ def test_the_error_of_a_program_is_in_each_view(units: UnitFiles) -> None:
     status = ctl(units, "services", "status", name)
     assert cause in status
     assert error in status
-    wait_logged(units, "Service failed", name, cause, error)
+    wait_logged(units, "Service failed", name, "exit status 71", error)
+    assert logged_field(units, name, "REASON") == [cause]
     lines = ctl(units, "services", "logs", name)
     assert "dhcpd.conf line 3" in lines
     assert "M\ufffdnchen" in lines
@@ -75,7 +86,7 @@ def test_a_missing_environment_file_is_the_cause_of_a_failed_start(units: UnitFi
 
     for action, service in (("restart", name), ("start", other)):
         assert "environment files" in " ".join(units.result(action, service)["journal"])
-        wait_logged(units, "Service failed", service, "could not start its program", "environment files")
+        wait_logged(units, "Service failed", service, "could not be started", "environment files")
 
 
 def test_a_stop_whose_command_fails_is_done_and_says_so(units: UnitFiles) -> None:
@@ -98,12 +109,13 @@ def test_a_crash_after_a_restart_of_the_agent_has_no_lines_of_an_earlier_run(uni
 
     units.head.systemctl("kill", "--signal=KILL", name)
 
-    wait_logged(units, "Service failed", name, "signal KILL", "journal=['a new run']")
+    wait_logged(units, "Service failed", name, "signal KILL")
+    assert logged_field(units, name, "JOURNAL") == ["a new run"]
 
 
 def test_the_next_agent_logs_a_crash_again_unless_the_service_was_stopped_since(units: UnitFiles) -> None:
     def count_lines(name: str) -> int:
-        return units.head.journal().count(f"Service failed unit={name}")
+        return units.head.journal().count(f"Service failed: {name}")
 
     stopped = units.run("clusterware-given-up", f"{SLEEP}\nRestart=always\nRestartSec=1h")
     units.wait_seen_up(stopped)
@@ -128,4 +140,51 @@ def test_a_start_that_its_condition_skips_is_no_failure(units: UnitFiles) -> Non
     let_end(units, quits, "/run/may-quit")
 
     wait_logged(units, "Service exited", quits, "Restart=always")
-    assert f"Service failed unit={skipped}" not in units.head.journal()
+    assert f"Service failed: {skipped}" not in units.head.journal()
+
+
+def test_a_syntax_error_at_each_of_five_starts_takes_a_few_lines(units: UnitFiles) -> None:
+    error = "/etc/dhcp/dhcpd.conf line 14: semicolon expected."
+    units.head.write("/run/dhcpd", f"echo {error}; echo Configuration file errors encountered; sleep 0.05; exit 1")
+    service = "ExecStart=/bin/sh /run/dhcpd\nRestart=on-failure"
+    name = units.add("clusterware-syntax", service, "StartLimitIntervalSec=1h")
+    units.head.systemctl("enable", name)
+    wait_for(lambda: (units.row(name) or {}).get("enabled") == "enabled", "the agent to read the unit")
+    ctl(units, "services", "pause", name, "--for", "1h")
+    before = len(units.head.journal())
+
+    units.head.systemctl("start", name)
+    wait_logged(units, "Failed unit left alone", name)
+    units.head.systemctl("reset-failed", name)
+
+    wait_logged(units, f"Crash loop ended: {name} is inactive, after 5 exits")
+    wait_logged(units, f"Service failed: {name} ended with exit status 1, 5 times: {error}")
+    lines = [line for line in units.head.journal()[before:].splitlines() if name in line]
+    assert len(lines) <= 8, lines
+    assert not [line for line in lines if "is up" in line or "is stopped" in line]
+    ctl(units, "services", "resume", name)
+
+
+def test_a_reload_that_ends_a_daemon_has_the_signal(units: UnitFiles) -> None:
+    name = units.run("clusterware-rotated", f"{SLEEP}ExecReload=/bin/sh -c 'kill -HUP $MAINPID; sleep 0.5'")
+    units.wait_seen_up(name)
+    units.head.systemctl("reload", name, check=False)
+    wait_logged(units, f"Service exited: {name} ended with signal HUP during a reload", "Restart=always")
+
+
+def test_a_missing_pid_file_is_named_although_the_program_has_written_a_line(units: UnitFiles) -> None:
+    service = "Type=forking\nPIDFile=/run/none.pid\nTimeoutStartSec=3\nExecStart=/bin/sh -c 'echo hello; sleep 0.3'"
+    name = units.add("clusterware-forks", service)
+    assert "/run/none.pid" in " ".join(units.result("start", name)["journal"])
+    wait_logged(units, "Service failed", name, "PID file", "/run/none.pid")
+
+
+def test_a_mount_that_has_failed_before_the_agent_started_is_named(units: UnitFiles) -> None:
+    units.head.write("/etc/systemd/system/srv-gone.mount", "[Mount]\nWhat=none\nWhere=/srv/gone\nType=nosuchfs\n")
+    units.names.append("srv-gone.mount")
+    units.head.systemctl("stop", UNIT)
+    name = units.add("clusterware-exports", unit="RequiresMountsFor=/srv/gone")
+    units.head.systemctl("enable", "--now", name, check=False)
+    units.restart_agent()
+    wait_logged(units, f"Required unit is down: {name} needs srv-gone.mount")
+    units.wait_finding(name, "srv-gone.mount")

@@ -48,3 +48,12 @@ async def test_a_bound_service_is_found_by_the_next_search(error: type[AgentErro
     failures.on_change(None, REQUIRED)
     await search_twice(failures, error)
     assert failures.reason(WAITING.name)
+
+
+async def test_a_mount_without_its_device_is_named_and_not_started(error: type[AgentError]) -> None:
+    details = UnitDetails(requires=("-.mount", "srv.mount"), also_starts=("srv.mount",), start_attempted=False)
+    failures = DependencyFailures(FailsOnce(error, details), SavedStateFile(None))
+    failures.on_connected(UNITS, is_after_boot=True)
+    await search_twice(failures, error)
+    assert await failures.find_startable(UNITS) == []
+    assert failures.reason(WAITING.name) == "a unit that it requires is down: srv.mount"

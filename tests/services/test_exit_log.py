@@ -12,6 +12,8 @@ import pytest
 
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
+from agent.services.journal.incidents import Incident
+from agent.services.journal.last_lines import select_headline
 from agent.services.state.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -37,6 +39,7 @@ class Setting:
     systemd: FakeSystemd
     supervisor: Supervisor
     lines: Sequence[Mapping[str, Any]]
+    clock: StillClock
 
     def logged(self, event: str) -> list[Mapping[str, Any]]:
         return [line for line in self.lines if line["event"] == event]
@@ -60,11 +63,11 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     systemd.install(SULKING, Spec(Behaviour.SULKING), "enabled")
     systemd.install(OPTIONAL, Spec())
     live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal=False)))
-    supervisor = Supervisor(DISKS, SystemdUnitManager(DISKS, bus.address), live, Loops(DISKS), StillClock())
+    supervisor = Supervisor(DISKS, SystemdUnitManager(DISKS, bus.address), live, Loops(DISKS), clock := StillClock())
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
     with log_lines() as lines:
-        yield Setting(systemd, supervisor, lines)
+        yield Setting(systemd, supervisor, lines, clock)
     running.cancel()
     await asyncio.wait([running])
     await systemd.close()
@@ -83,8 +86,64 @@ async def test_a_crash_loop_is_counted_in_few_lines(setting: Setting) -> None:
     for _ in range(30):
         await setting.start(STEADY)
         setting.systemd.kill(STEADY)
+    await setting.start(OPTIONAL)  # Signals keep their order, so the agent then knows of all exits.
+    await wait_for(lambda: setting.supervisor.unit(OPTIONAL).is_active)
+    setting.clock.move(3600)
     await wait_for(lambda: sum(line["exits"] or 1 for line in setting.logged("Service failed")) == 30)
     assert len(setting.logged("Service failed")) < 10
+
+
+@pytest.mark.parametrize("state", ["active", "inactive"])
+async def test_a_crash_loop_has_an_end(setting: Setting, state: str) -> None:
+    for _ in range(3):
+        await setting.start(STEADY)
+        setting.systemd.kill(STEADY)
+    await wait_for(lambda: 3 in [line["total_exits"] for line in setting.logged("Service failed")])
+    before = len(setting.lines)
+    await setting.start(STEADY)
+    if state == "inactive":
+        setting.systemd.stop(STEADY)
+    await wait_for(lambda: (unit := setting.supervisor.unit(STEADY)).active_state == state and not unit.job_id)
+    setting.clock.move(10)
+    line = await setting.first("Crash loop ended")
+    assert (line["state"], line["total_exits"]) == (state, 3)
+    events = [line["event"] for line in setting.lines[before:] if line["event"] != "Failed unit left alone"]
+    assert events == ["Crash loop ended"] + ["Service is up"] * (state == "active")
+
+
+def test_the_summaries_of_a_crash_loop_become_rare_until_its_cause_changes() -> None:
+    incident = Incident(0)
+    logged = []
+    for now in range(12000):
+        status = 1 if now < 11500 else 2
+        incident.record_exit(Unit(STEADY, result="exit-code", main_exit=f"exit status {status}"), now)
+        if incident.is_line_due(now):
+            incident.record_line(now)
+            logged.append(now)
+    assert logged == [0, 1, 2, 62, 182, 422, 902, 1862, 3782, 7382, 10982, 11500]
+
+
+@pytest.mark.parametrize(
+    ("lines", "headline"),
+    [
+        (["cannot chdir", "a.conf line 3: typo", "errors found"], "a.conf line 3: typo"),
+        (["dial failed", "panic: no ID", "main.go:3"], "panic: no ID"),
+        (['File "a.py", line 3, in main', "KeyError: 1"], "KeyError: 1"),
+        (["version 4", "no leases"], "no leases"),
+        ([f"{STEADY}: Failed with result 'exit-code'."], None),
+    ],
+)
+def test_the_message_has_the_most_telling_line(lines: list[str], headline: str | None) -> None:
+    assert select_headline(Unit(STEADY, result="exit-code"), lines) == headline
+
+
+def test_a_slow_crash_loop_does_not_end_with_each_run() -> None:
+    incident = Incident(0)
+    for now in (30, 60, 90):
+        incident.record_exit(Unit(STEADY, result="signal"), now)
+        incident.record_up(now)
+    running = Unit(STEADY, active_state="active")
+    assert [incident.is_over(running, now, will_restart=False) for now in (149, 150)] == [False, True]
 
 
 @pytest.mark.parametrize(("name", "level"), [(STEADY, "warning"), (OPTIONAL, "info")])

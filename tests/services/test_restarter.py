@@ -117,7 +117,32 @@ async def test_the_start_limit_of_systemd_does_not_prevent_a_restart(setting: Se
     await setting.pass_time(2)
     with log_lines() as logs:
         await setting.pass_time(10)
-        await wait_for(lambda: any(line["event"] == "Unit started again" for line in logs))
+        await wait_for(lambda: setting.state(name) == "active")
+        await setting.pass_time(10)
+        await wait_for(lambda: any(line["event"] == "Service is up" for line in logs))
+
+
+async def test_in_a_crash_loop_each_restart_by_the_agent_takes_one_line(setting: Setting) -> None:
+    name = "clusterware-crash.service"
+    setting.systemd.install(name, Spec(Behaviour.CRASHING), "enabled")
+    setting.systemd.reload()
+    await wait_for(lambda: setting.state(name))
+
+    def has_given_up() -> bool:
+        unit = setting.supervisor.unit(name)
+        is_restarting = setting.supervisor.restarter.is_restarting(name)
+        return (unit.restarts, unit.active_state, is_restarting) == (3, "failed", False)
+
+    with log_lines() as logs:
+        setting.systemd.start(name)
+        for starts in (1, 2):
+            await wait_for(has_given_up)
+            await setting.pass_time(2)
+            await setting.pass_time(20)
+            await wait_for(lambda starts=starts: setting.supervisor.action_runner.result_counts.total() == starts)
+    events = [line["event"] for line in logs]
+    assert (events.count("Unit failed"), events.count("Starting failed unit again")) == (1, 2)
+    assert not {"Service action", "Unit started again"} & set(events)
 
 
 async def test_a_stopped_unit_stays_down_even_if_the_stop_failed(setting: Setting) -> None:

@@ -14,6 +14,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut
 from agent.base.service_names import short_name
 from agent.base.wire import steps_of
+from agent.log.facts import Worded
 from agent.services.actions import messages
 from agent.services.actions.affected_units import AffectedUnits, PropagationResult, find_affected, wait_for_affected
 from agent.services.actions.enablement import UnitFileActions
@@ -108,7 +109,12 @@ class ActionRunner:
         self.result_counts[action, status] += 1
         if not is_logged:
             return result
-        fields = {"action": str(action), "result": str(status), "detail": result.detail, "took": result.took}
+        fields = {
+            "action": str(action),
+            "result": str(status),
+            "detail": Worded(Message.of(detail)) or None,
+            "took": result.took,
+        }
         if status is ActionStatus.DONE:
             log.info("Service action", unit=unit, **fields)
         else:

@@ -152,7 +152,7 @@ class ExitLog:
 
         async def log_exits(name: str) -> None:
             while name in self._waiting or name in self._incidents:
-                await self._jobs.run_detached(JOB, partial(self._log_if_due, name), short_name(name))
+                await self._log_if_due(name)
                 await asyncio.sleep(_POLL_INTERVAL)
             busy.remove(name)
 
@@ -168,12 +168,15 @@ class ExitLog:
         incident = self._incidents.get(name)
         is_due = incident is None or incident.is_line_due(self._clock.monotonic()) or self._is_over(name, incident)
         if is_due and name in self._waiting:
-            await self._log_burst(name)
+            await self._jobs.run_detached(JOB, partial(self._log_burst, name), short_name(name))
         if incident and name not in self._waiting and self._is_over(name, incident):
             del self._incidents[name]
             if incident.is_crash_loop and (unit := self._units.get(name)):
-                log.info("Crash loop ended", unit=name, state=unit.active_state, total_exits=incident.exits)
-                self._states.change_log.catch_up(name)
+                await self._jobs.run_detached(JOB, partial(self._log_end, unit, incident), short_name(name))
+
+    async def _log_end(self, unit: Unit, incident: Incident) -> None:
+        log.info("Crash loop ended", unit=unit.name, state=unit.active_state, total_exits=incident.exits)
+        self._states.change_log.catch_up(unit.name)
 
     def _is_over(self, name: str, incident: Incident) -> bool:
         unit = self._units.get(name)

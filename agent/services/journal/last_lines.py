@@ -35,6 +35,7 @@ _NOT_READY_RESULTS = ("protocol", "timeout")
 _SYSTEMD_VERDICT = re.compile(r"Failed with result|Failed to start \S+\.service|Main process exited|Start request rep")
 """These lines only repeat the result."""
 _TRACEBACK_FRAME = re.compile(r'File ".*", line \d')
+_FATAL_WORDS = re.compile(r"(?i)\b(?:fatal|panic|emerg)\b")
 _FILE_POSITION = re.compile(r"(?i)\bline \d")
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
@@ -93,7 +94,7 @@ def select_headline(unit: Unit, lines: Sequence[str]) -> str | None:
         return None  # The program had no error to report, or no time.
     lines = [line.removeprefix(f"{unit.name}: ") for line in lines]
     lines = [line for line in lines if not _SYSTEMD_VERDICT.match(line) and not _TRACEBACK_FRAME.match(line)]
-    patterns = [_FILE_POSITION, _ERROR_WORDS]
+    patterns = [_FILE_POSITION, _FATAL_WORDS, _ERROR_WORDS]
     if unit.result in _NOT_READY_RESULTS:
         patterns.insert(1, _PID_FILE_ERROR)
     for pattern in patterns:

@@ -9,10 +9,12 @@ from functools import partial
 
 import structlog
 
+from agent.base.advice import Message
 from agent.base.environment import Clock
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
+from agent.log.facts import Worded
 from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures
@@ -261,16 +263,17 @@ class Restarter:
 
 def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: int, permission: Permission) -> None:
     wait = round(max(0.0, (decision.restart_at or now) - now), 1)
+    reason = Worded(Message.of(decision.reason))
     match decision.type:
         case DecisionType.NO_RESTART:
-            log.info("Failed unit left alone", unit=unit.name, reason=str(decision.reason), result=unit.result)
+            log.info("Failed unit left alone", unit=unit.name, reason=reason, result=unit.result)
         case DecisionType.WAIT:
             log.warning("Unit failed", unit=unit.name, result=unit.result, next_start=wait, earlier_starts=earlier)
         case DecisionType.LIMIT_REACHED:
             log.warning(
                 "Healing paused",
                 unit=unit.name,
-                reason=str(decision.reason),
+                reason=reason,
                 next_start=wait,
                 todo=str(advise_start(ServiceFacts(unit, permission=permission))),
             )
@@ -280,7 +283,7 @@ def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: in
             log.info(
                 "Starting failed unit again",
                 unit=unit.name,
-                reason=str(decision.reason),
+                reason=reason,
                 result=unit.result,
                 earlier_starts=earlier,
             )

@@ -7,8 +7,11 @@ from dataclasses import dataclass
 
 import structlog
 
+from agent.base.advice import Message
 from agent.doctor.finding import Level
+from agent.log.facts import Worded
 from agent.services.journal.incidents import Incidents
+from agent.services.state.assessment import Assessment
 from agent.services.state.unit_status import is_between_runs
 from agent.services.wire import Service, ServiceState
 from agent.systemd.units import ACTIVE_STATES, Unit
@@ -25,6 +28,7 @@ class _Entry:
 
     unit: Unit
     row: Service
+    assessment: Assessment
     logged: tuple[ServiceState, Level] | None
     needs_down_line: bool
     unlogged_up: Service | None = None
@@ -44,14 +48,17 @@ class StateChangeLog:
         self._incidents = incidents
         self._entries: dict[str, _Entry] = {}
 
-    def on_change(self, unit: Unit, old: Service | None, new: Service) -> None:
+    def on_change(self, unit: Unit, old: Service | None, new: Service, assessment: Assessment) -> None:
         """Log when a unit is up or down, and each change of its state that is no step of a job or a crash loop."""
         was_active = old is not None and old.active_state in ACTIVE_STATES
         is_new_and_down = old is None and is_between_runs(unit)
         logged = (old.state, old.level) if old else None
-        entry = self._entries.setdefault(unit.name, _Entry(unit, new, logged, was_active or is_new_and_down))
+        entry = self._entries.setdefault(
+            unit.name, _Entry(unit, new, assessment, logged, was_active or is_new_and_down)
+        )
         entry.unit = unit
         entry.row = new
+        entry.assessment = assessment
         if not unit.is_active:
             entry.cancel_timer()
             self._log_state(entry)
@@ -98,7 +105,9 @@ class StateChangeLog:
         elif _is_transient(unit, row):
             return
         elif not is_covered and entry.logged != (row.state, row.level):
-            log.info("Service state changed", **fields, reason=row.reason, todo=row.command)
+            command = entry.assessment.command
+            todo = Worded(Message("run `{}`", command), str(command)) if command else None
+            log.info("Service state changed", **fields, reason=Worded(Message.of(entry.assessment.reason)), todo=todo)
         entry.logged = (row.state, row.level)
 
 

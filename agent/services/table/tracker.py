@@ -109,6 +109,8 @@ class StateTracker:
         unit = self._units.get(new.unit, Unit(new.unit))
         if unit.active_state == "inactive" and self._restarter.is_restarting(unit.name):
             return  # A restart first resets the failure. Nobody has stopped the unit.
-        if new.starting:  # The queued start would hide how the unit has ended.
-            new = to_service(self._facts(replace(unit, job_id=0)))
-        self.change_log.on_change(unit, old, new)
+        # A queued start would hide how the unit has ended.
+        facts = self._facts(replace(unit, job_id=0) if new.starting else unit)
+        if new.starting:
+            new = to_service(facts)
+        self.change_log.on_change(unit, old, new, assess(facts))
