@@ -32,7 +32,7 @@ class _Entry:
     logged: tuple[ServiceState, Level] | None
     needs_down_line: bool
     unlogged_up: Service | None = None
-    """Its last active state, until "Service is up" is logged."""
+    """Its state when it became active, until "Service is up" is logged."""
     timer: asyncio.TimerHandle | None = None
 
     def cancel_timer(self) -> None:
@@ -66,9 +66,7 @@ class StateChangeLog:
             entry.unlogged_up = new
             entry.cancel_timer()
             entry.timer = asyncio.get_running_loop().call_later(_SETTLE_TIME, self.catch_up, unit.name)
-        elif entry.unlogged_up:
-            entry.unlogged_up = new
-        else:
+        elif entry.unlogged_up is None:
             self._log_state(entry)
 
     def catch_up(self, name: str) -> None:
