@@ -299,7 +299,7 @@ class Supervisor:
             self.restarter.stop_awaiting_job(name)
         else:
             self.states.start_errors[name] = result.explanation or str(result.result)
-            if self._incidents.should_log(name, str(result.detail), self._clock.monotonic()):
+            if self._incidents.should_log(name, str(result.detail)):
                 reason = Worded(Message.of(result.explanation)) if result.detail else None
                 log.warning("Unit could not be started again", unit=name, reason=reason)
         self.states.refresh(name)

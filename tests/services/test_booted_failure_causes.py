@@ -158,7 +158,7 @@ def test_a_syntax_error_at_each_of_five_starts_takes_a_few_lines(units: UnitFile
     units.head.systemctl("reset-failed", name)
 
     wait_logged(units, f"Crash loop ended: {name} is inactive, after 5 exits")
-    wait_logged(units, f"Service failed: {name} ended with exit status 1, 5 times: {error}")
+    wait_logged(units, f"Service failed: {name} exited with status 1, 5 times: {error}")
     lines = [line for line in units.head.journal()[before:].splitlines() if name in line]
     assert len(lines) <= 8, lines
     assert not [line for line in lines if "is up" in line or "is stopped" in line]
@@ -169,7 +169,7 @@ def test_a_reload_that_ends_a_daemon_has_the_signal(units: UnitFiles) -> None:
     name = units.run("clusterware-rotated", f"{SLEEP}ExecReload=/bin/sh -c 'kill -HUP $MAINPID; sleep 0.5'")
     units.wait_seen_up(name)
     units.head.systemctl("reload", name, check=False)
-    wait_logged(units, f"Service exited: {name} ended with signal HUP during a reload", "Restart=always")
+    wait_logged(units, f"Service exited: {name} exited with signal HUP during a reload", "Restart=always")
 
 
 def test_a_missing_pid_file_is_named_although_the_program_has_written_a_line(units: UnitFiles) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.log.outage import Outage
+from agent.base.outage import Outage
 from agent.services.restart.crash_loops import CRASH_LOOP_RESTARTS, CRASH_LOOP_WINDOW
 from agent.services.state.unit_status import has_failed_result
 from agent.systemd.units import Unit
@@ -45,7 +45,7 @@ class Incident:
 
     def record_exit(self, unit: Unit, now: float) -> None:
         """Record an exit that nobody has requested."""
-        is_new_cause = self._causes.should_log(f"{unit.result} {unit.main_exit}", now, 0.0)
+        is_new_cause = self._causes.should_log(f"{unit.result} {unit.main_exit}")
         self._has_news |= is_new_cause or not self.is_crash_loop
         self.has_unlogged_exit = True
         self.exits += 1
@@ -101,7 +101,7 @@ class Incidents:
         incident = self.by_unit.get(name)
         return incident is not None and (incident.is_crash_loop or incident.has_unlogged_exit)
 
-    def should_log(self, name: str, topic: str, now: float) -> bool:
+    def should_log(self, name: str, topic: str) -> bool:
         """Return whether to log something about a unit. A crash loop repeats no topic."""
         incident = self.by_unit.get(name)
-        return incident is None or incident.outage.should_log(topic, now, 0.0) or not incident.is_crash_loop
+        return incident is None or incident.outage.should_log(topic) or not incident.is_crash_loop

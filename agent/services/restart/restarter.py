@@ -257,7 +257,7 @@ class Restarter:
         now = self._clock.monotonic()
         topic = f"{decision.type} {decision.reason}"
         # Each restart has a line, also in a crash loop. The back-off makes them rare.
-        if decision.type is DecisionType.RESTART or self._incidents.should_log(unit.name, topic, now):
+        if decision.type is DecisionType.RESTART or self._incidents.should_log(unit.name, topic):
             _log_decision(unit, decision, now, earlier, self._permissions.of(unit))
 
 

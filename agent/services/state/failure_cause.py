@@ -47,5 +47,5 @@ def summarize_cause(unit: Unit, exit_description: str) -> str:
     if has_failed_result(unit) and exit_description in ("", CLEAN_EXIT):
         return f"ended with the result {unit.result}"
     if exit_description:
-        return f"ended with {exit_description}"
+        return f"exited with {exit_description.removeprefix('exit ')}"
     return "ended"

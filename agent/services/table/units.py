@@ -12,6 +12,7 @@ import structlog
 from agent.base.advice import Message, Text
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
+from agent.base.outage import Outage
 from agent.base.service_names import describe_unknown, find_units, short_name
 from agent.services.state.advice import advise_on_disconnection, advise_on_silence
 from agent.services.table.selection import parse_services, unknown_names
@@ -45,7 +46,7 @@ class UnitTable:
         self._primary_names: dict[str, str] = {}
         # The first outage has no grace period: there are no earlier states to show.
         self._outage: _Outage | None = _Outage(float("-inf"), "systemd's units have not been read yet")
-        self._is_outage_logged = False
+        self._outage_log = Outage(max_reasons=1)
         self.todo: Text | None = None
         """The next step for the last `problem`."""
 
@@ -90,11 +91,10 @@ class UnitTable:
 
     def on_connected(self) -> None:
         """Record that all units have been read."""
-        if self._is_outage_logged:
+        if self._outage_log.end():
             log.info("Systemd reachable again", units=len(self.units))
         self._outage = None
         self.silence = None
-        self._is_outage_logged = False
 
     def on_disconnected(self, outage: SystemdDisconnected) -> None:
         """Record that the connection is lost."""
@@ -115,8 +115,7 @@ class UnitTable:
 
     def _report_outage(self, reason: str, todo: Text) -> None:
         self.todo = todo
-        if not self._is_outage_logged:
-            self._is_outage_logged = True
+        if self._outage_log.should_log(reason):
             log.warning("Systemd not reachable", reason=reason, todo=str(todo))
 
     async def wait_until_current(self, *, ask_systemd: bool = False) -> None:
