@@ -20,6 +20,7 @@ from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, l
 from agent.config.mode import Mode
 from agent.config.system_files import AGENT_USER
 from agent.log import journald
+from agent.log.sanitize import print_sanitized, sanitize_uncaught_exceptions
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -52,7 +53,7 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
     parser = build_parser()
     arguments = parser.parse_args(argv)
     for dropped in merge_repeated(arguments):
-        print(f"clusterware-head-agent: warning: {dropped}", file=sys.stderr)
+        print_sanitized(f"clusterware-head-agent: warning: {dropped}")
     if arguments.dev is not None:
         if arguments.check_config or arguments.config is not CONFIG_PATH:
             parser.error("--dev makes its own configuration: leave out --config and --check-config")
@@ -63,12 +64,12 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
             check_readable(arguments.config, AGENT_USER)
     except ConfigError as err:
         if arguments.check_config or not _log_invalid_configuration(str(err)):
-            print(f"clusterware-head-agent: {err}", file=sys.stderr)
+            print_sanitized(f"clusterware-head-agent: {err}")
         return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
         print(f"Configuration OK: {arguments.config}. This head is {config.head.uid}")
         for warning in config.warnings:
-            print(f"clusterware-head-agent: warning: {warning}", file=sys.stderr)
+            print_sanitized(f"clusterware-head-agent: warning: {warning}")
         return 0
     startup.delay_frequent_starts()
     _prepare_process()
@@ -82,6 +83,7 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
 
 def _prepare_process() -> None:
     startup.disable_core_dumps()
+    sanitize_uncaught_exceptions()
     gc.disable()  # Until `_run_daemon` has imported the agent. Imports make many objects, and little garbage.
     startup.import_libraries()
 

@@ -20,6 +20,7 @@ import structlog
 
 from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
+from agent.base.advice import Message
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops
@@ -27,6 +28,7 @@ from agent.base.threads import Threads, finish_work
 from agent.base.versions import list_unsupported
 from agent.config import ConfigError, LiveConfig, reload, system_files
 from agent.feature import Runtime
+from agent.log.facts import Worded
 from agent.log.setup import Logging
 from agent.systemd import sd_daemon
 from agent.web.server import open_sockets, run_server
@@ -111,7 +113,7 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
         status = os.EX_CONFIG
     except* AgentError as group:
         for err in _leaf_exceptions(group):
-            log.error("Agent failed", reason=str(err))
+            log.error("Agent failed", reason=Worded(Message.of(err), str(err)))
         status = 1
     except* Exception as group:
         log.error("Agent failed unexpectedly", exc_info=group)

@@ -29,6 +29,7 @@ from agent.config.mode import (
     for_user_units,
 )
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
+from agent.log.sanitize import print_sanitized
 from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.systemd.unit_tracker import SYSTEM_BUS
@@ -62,7 +63,7 @@ def run_dev(given: Path | None, run_daemon: RunDaemon) -> int:
                 status = run_daemon(directory / DEV_CONFIG, live, lambda: _show(text))  # noqa: B023
             signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C must not leave half of the directory.
     except (AgentError, ConfigError, OSError) as err:
-        print(f"clusterware-head-agent: {err}", file=sys.stderr)
+        print_sanitized(f"clusterware-head-agent: {err}")
         return os.EX_CONFIG if isinstance(err, ConfigError) else 1
     return status
 

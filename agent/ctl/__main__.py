@@ -11,6 +11,7 @@ from agent.ctl.display.json_output import asks_for_json, print_failure
 from agent.ctl.display.output import discard_output, print_error, print_warning
 from agent.ctl.parser import UsageExit, parse_arguments
 from agent.ctl.result import CliError, ExitStatus
+from agent.log.sanitize import sanitize_uncaught_exceptions
 
 _OBJECTS_PER_COLLECTION = 100_000
 """Imports make many objects and no garbage. Only a command that runs for long needs the collector."""
@@ -58,6 +59,7 @@ def _open_closed_streams() -> None:
 
 def _run() -> int:
     """Run the command of this process. Handle Ctrl-C, and output that cannot be written."""
+    sanitize_uncaught_exceptions()
     try:
         try:
             return main(sys.argv[1:])

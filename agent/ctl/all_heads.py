@@ -20,6 +20,7 @@ from agent.ctl.parallel import run_in_parallel
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Column, Line, Table, Variant, in_pipe, on_screen
 from agent.heads.wire import LIST_HEADS
+from agent.log.sanitize import mask_secrets
 
 Outcome = CommandResult | CliError
 Run = Callable[[Namespace, AgentEndpoint], CommandResult | None]
@@ -64,7 +65,7 @@ def _with_new_question(agent: AgentEndpoint) -> AgentEndpoint:
 
 def _report_bug(err: Exception, command: str, uid: str) -> CliError:
     """Print the traceback of an unexpected exception, and return it as the error of that head."""
-    for line in "".join(traceback.format_exception(err)).splitlines():
+    for line in mask_secrets("".join(traceback.format_exception(err))).splitlines():
         eprint(line)
     return CliError(
         Message("cannot run `{}`: the answer of {} could not be processed: {}", command, head(uid, "head "), repr(err))

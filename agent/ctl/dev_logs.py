@@ -82,6 +82,5 @@ def _matches(line: dict[str, Any], arguments: Namespace, units: set[str]) -> boo
 
 
 def _format_line(line: dict[str, Any]) -> str:
-    fields = dict(line)
-    start = f"{fields.pop('timestamp')} {fields.pop('level'):<7} {fields.pop('event')}"
-    return " ".join([start, *(f"{name}={value!r}" for name, value in fields.items() if value is not None)])
+    text = f"{line['timestamp']} {line['level']:<7} {line.get('message', line['event'])}"
+    return f"{text}\n{line['exception']}" if "exception" in line else text

@@ -26,6 +26,7 @@ from agent.base.forms import FormError, parse_duration
 from agent.base.options import OptionParser, merge_repeated
 from agent.ctl.command_tree import COMMANDS, COMMON_OPTIONS_TITLE, EPILOG, find_synonyms, name_of, walk
 from agent.ctl.result import CommandResult, ExitStatus
+from agent.log.sanitize import sanitize_lines
 
 VERSION = f"cw-headctl {__version__}"
 DEFAULT_CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
@@ -64,6 +65,7 @@ class _Parser(OptionParser):
         if not name_of(self) and message.endswith("required: COMMAND"):
             self.print_help(sys.stderr)
             raise UsageExit(self.format_usage().strip())
+        message = sanitize_lines(message)  # It quotes the command line.
         try:
             super().error(message)
         except SystemExit:

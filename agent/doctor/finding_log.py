@@ -14,7 +14,8 @@ from msgspec import Struct
 from agent.base.advice import Message, Part
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
-from agent.doctor.finding import Finding, Level
+from agent.doctor.finding import THIS_HEAD, Finding, Level
+from agent.log.facts import Worded
 from agent.log.head_names import HEAD_NAMES
 
 log = structlog.get_logger()
@@ -26,6 +27,8 @@ _SETTLING_TIME = 60.0
 """Seconds after the first run in which no finding of an earlier process ends. Its check may not have noticed it yet."""
 _MAX_WAIT = 300.0
 """Seconds after which a finding is forgotten that no run could confirm or disprove."""
+_PLAIN_CHECKS = ("disk", "heads", "services")
+"""The checks whose findings are clear without the name of the check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +139,9 @@ class FindingLog:
             if (is_settled or finding_id in self._states) and run.disproves(finding_id, logged.source, logged.subject):
                 del self._open[finding_id]
                 self._states.pop(finding_id, None)
-                log.info("Finding cleared", check=logged.check, was=logged.detail, **_identify(finding_id, logged))
+                # The figures after the colon are no longer true.
+                was = Worded(Message.of(logged.detail.partition(": ")[0]), logged.detail)
+                log.info("Finding cleared", check=logged.check, was=was, **_identify(finding_id, logged))
 
     def _log_if_confirmed(self, finding_id: str, findings: Sequence[Finding], source: str, now: float) -> None:
         """`findings` have this ID, and the worst is first."""
@@ -165,11 +170,11 @@ class FindingLog:
 
 def _log_finding(finding: Finding, identity: Mapping[str, Any], *, is_new: bool, is_expected: bool) -> None:
     facts = {
-        "head_name": HEAD_NAMES.by_uid.get(finding.subject),  # First, because the detail calls the head "it".
+        "head_name": HEAD_NAMES.by_uid.get(finding.subject),
         "check": finding.check,
         "severity": str(finding.level),
-        "detail": _with_names(finding.description),
-        "todo": _with_names(finding.advice) or None,
+        "detail": Worded(finding.description, _with_names(finding.description)),
+        "todo": Worded(finding.advice, _with_names(finding.advice)) or None,
         "last_lines": finding.journal or None,
         "items": sorted(finding.items) or None,
         "ignored": finding.ignored or None,
@@ -184,10 +189,18 @@ def _log_finding(finding: Finding, identity: Mapping[str, Any], *, is_new: bool,
 
 def _identify(finding_id: str, logged: LoggedFinding) -> dict[str, Any]:
     """Return the facts that all lines of a finding have."""
-    facts = {"subject": logged.subject, "cause": logged.cause, "finding": finding_id}
+    facts = {"subject": Worded(_describe_subject(logged), logged.subject), "cause": logged.cause, "finding": finding_id}
     if logged.subject in HEAD_NAMES.by_uid:
         facts["head_uid"] = logged.subject
     return facts
+
+
+def _describe_subject(logged: LoggedFinding) -> Message:
+    if logged.subject in (THIS_HEAD, logged.check):
+        return Message.of(logged.check)
+    if logged.check in _PLAIN_CHECKS:
+        return Message.of(logged.subject)
+    return Message("{} ({})", logged.subject, logged.check)
 
 
 def _find_heads(words: Iterable[str], message: Message) -> set[str]:

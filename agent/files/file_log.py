@@ -18,12 +18,13 @@ from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
 from agent.log.facts import MAX_VALUES, Uncut
 from agent.log.sanitize import escape_controls
+from agent.log.sentence import format_name
 from agent.log.setup import CALLER
 
 log = structlog.get_logger()
 
-_MAX_LINE_BYTES = 32 * 1024
-"""The bytes of the names in one line. MESSAGE repeats them, at worst five times as long, in a datagram of 208 KiB."""
+_MAX_LINE_BYTES = 168 * 1024
+"""The bytes of the names in one line, as fields and in MESSAGE. A datagram has 208 KiB."""
 _FLUSH_INTERVAL = 1.0
 """Seconds between two lines that are not full. By default, journald drops all beyond 10,000 lines in 30 s."""
 _MAX_EXAMPLES = 10
@@ -70,7 +71,8 @@ class _Operation:
 
     def add(self, change: Change, filename: str) -> None:
         name = Uncut(escape_non_utf8(filename))
-        size = len(escape_controls(name).encode())
+        field = escape_controls(name)
+        size = len(field.encode()) + len(format_name(field).encode())
         with self._lock:
             if change is not self._change or len(self._names) == MAX_VALUES or self._bytes + size > _MAX_LINE_BYTES:
                 self._flush()

@@ -10,6 +10,7 @@ from agent.base.advice import Message, ctl
 from agent.base.errors import AgentError
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
+from agent.log.facts import Worded
 from agent.peers.head_status import HeadState
 from agent.peers.messages import PeerClient
 from agent.web.wire import HEALTH
@@ -49,7 +50,9 @@ class FirewallCheck:
         while True:
             peer, before = await self._unlogged.get()
             if await self.is_blocked(peer.uid):
-                log.warning("Heartbeats do not arrive from a head that answers", head_uid=peer.uid, todo=str(self.todo))
+                log.warning(
+                    "Heartbeats do not arrive from a head that answers", head_uid=peer.uid, todo=Worded(self.todo)
+                )
             elif peer.state is HeadState.DOWN:
                 log_state_change(peer, before)
 
@@ -70,14 +73,16 @@ class FirewallCheck:
 def log_state_change(peer: MonitoredPeer, before: HeadState) -> None:
     """Log the new state of a head. If an operator has to act, this is a warning."""
     fields = {"head_uid": peer.uid, "before": str(before), "last_seen": peer.last_seen}
+    silence = round(max(0.0, peer.state_since - max(peer.last_heard, peer.watched_since)))
     match peer.state:
         case HeadState.DOWN if peer.stopped_at is not None:
             log.info("Head has stopped", **fields)
         case HeadState.DOWN:
             todo = f"start its agent or, if it will not return, run: cw-headctl heads evict {peer.uid}"
-            log.warning("Head is down", **fields, todo=todo)
+            advice = Message("if it will not return: {}", ctl("heads", "evict", peer.uid))
+            log.warning("Head is down", **fields, silence=silence, todo=Worded(advice, todo))
         case HeadState.SUSPECT:
-            log.info("Head is suspect", **fields)
+            log.info("Head is suspect", **fields, silence=silence if before is HeadState.UP else None)
         case HeadState.UNKNOWN:
             log.info("Head is unknown", **fields)
         case HeadState.UP:

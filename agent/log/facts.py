@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Self
 
-from agent.base.advice import Message
+from agent.base.advice import Message, Part
 from agent.log.sanitize import escape_controls, mask_secrets
 
 MAX_VALUE_LENGTH = 2048
@@ -57,9 +58,20 @@ def _sanitize_value(key: str, value: object) -> object:
     if not isinstance(value, Message | Worded):
         return text
     message = Message.of(value)
-    masked = _mask_and_cut(key, str(message))
-    # A secret may span several parts. Then none of them counts as the agent's own words any more.
-    return Worded(message if masked == str(message) else Message.of(masked), text)
+    if len(str(message)) > MAX_VALUE_LENGTH:
+        message = Message.of(_mask_and_cut(key, str(message)))
+    return Worded(mask_message(message), text)
+
+
+def mask_message(message: Message) -> Message:
+    """Return a message without secrets. Its commands stay commands, unless a secret is in one or spans parts."""
+    masked = mask_secrets(str(message))
+    if masked == str(message):
+        return message
+    by_part = Message.of(
+        *(replace(part, text=mask_secrets(part.text)) if isinstance(part, Part) else part for part in message.parts)
+    )
+    return by_part if str(by_part) == masked else Message.of(masked)
 
 
 def _mask_and_cut(key: str, text: str) -> str:

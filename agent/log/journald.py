@@ -17,7 +17,7 @@ from typing import Any
 
 from agent.log.facts import MAX_VALUES, sanitize_facts
 from agent.log.message_ids import EVENTS
-from agent.log.sanitize import sanitize_traceback
+from agent.log.sanitize import sanitize_lines
 from agent.log.sentence import format_message
 
 SOCKET = "/run/systemd/journal/socket"
@@ -34,15 +34,20 @@ Fields = list[tuple[str, str]]
 def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: str, trace: str | None = None) -> Fields:
     """Convert an event and its facts to fields without secrets and control characters. MESSAGE is for a person."""
     known = sanitize_facts(facts)
-    declared = EVENTS.get(event)
-    message = format_message(event, declared.templates if declared else (), known)
+    message = build_message(event, known)
     fields = [(_field_name(key), value) for key, fact in known.items() for value in _field_values(fact)]
-    fields.append(("MESSAGE", f"{message}\n{sanitize_traceback(trace)}" if trace else message))
+    fields.append(("MESSAGE", f"{message}\n{sanitize_lines(trace)}" if trace else message))
     fields.append(("PRIORITY", str(PRIORITY.get(level, 6))))
     fields.append(("SYSLOG_IDENTIFIER", identifier))
-    if declared:
+    if declared := EVENTS.get(event):
         fields.append(("MESSAGE_ID", declared.message_id))
     return fields
+
+
+def build_message(event: str, facts: Mapping[str, Any]) -> str:
+    """Return the line for a person. `facts` are sanitized."""
+    declared = EVENTS.get(event)
+    return format_message(event, declared.select_templates(facts) if declared else (), facts)
 
 
 def encode_datagram(fields: Iterable[tuple[str, str]]) -> bytes:

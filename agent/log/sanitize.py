@@ -6,6 +6,8 @@ The patterns are narrower than those for a support report, because programs matc
 from __future__ import annotations
 
 import re
+import sys
+import threading
 
 PRIVATE_KEY = (
     r"(-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----)"
@@ -22,15 +24,15 @@ _CREDENTIALS = (
     r"(://)(?:[^\s/:\[]*+:(?!\d+/)\S{,256}|[^\s/]+)(?=@)",
 )
 _LABELLED_SECRETS = (
-    r"""(?i)((?:authorization|cookie)["']?\s*[:=]\s*)(?!Bearer TOKEN\b|\s).+""",
+    r"""(?i)((?:authorization|cookie)["']?\s*[:=]\s*)(?!Bearer <token>|\s).+""",
     r"(?i)(\bbearer\s+)(?=[a-z]*[\d_-]|[a-z]{16})[\w.~+/=-]+",
     rf"""(?i)({_SECRET_NAME}(?:=|["']: ?(?=["']))){_VALUE}""",
     rf"(--(?:password|secret) ){_VALUE}",
 )
 """In both lists, the first group of a pattern is kept."""
 _URL = r"://\S+"
-_QUERY_VALUE = r"""((?:^|&)(?:[\w.%-]+=(?=[^=&]))?+)[^&]+[^&"'`:;,.)]"""
-"""Punctuation after the URL stays, and so does a flag such as `force=1`."""
+_PUNCTUATION = "\"'`:;,.)"
+"""What may follow a URL in a sentence."""
 _CONTROL = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 """Control characters, line separators, changes of the writing direction, and bytes that are not UTF-8."""
 
@@ -43,8 +45,17 @@ def mask_secrets(text: str, *, is_filename: bool = False) -> str:
 
 
 def _mask_query(url: re.Match[str]) -> str:
-    path, separator, query = url[0].partition("?")
-    return path + separator + re.sub(_QUERY_VALUE, r"\1***", query)
+    bare = url[0].rstrip(_PUNCTUATION)
+    path, separator, query = bare.partition("?")
+    return path + separator + "&".join(map(_mask_parameter, query.split("&"))) + url[0][len(bare) :]
+
+
+def _mask_parameter(parameter: str) -> str:
+    name, _, value = parameter.partition("=")
+    if not parameter or value in ("0", "1"):  # Advice has flags, such as force=1.
+        return parameter
+    has_name = bool(value) and not value.startswith("=")  # Base64 may end with equal signs.
+    return f"{name}=***" if has_name else "***"
 
 
 def escape_controls(text: str) -> str:
@@ -52,11 +63,24 @@ def escape_controls(text: str) -> str:
     return re.sub(_CONTROL, lambda match: ascii(match[0])[1:-1], text)
 
 
-def sanitize(text: str) -> str:
-    """Return one line without secrets and control characters."""
-    return escape_controls(mask_secrets(text))
+def sanitize_lines(text: str) -> str:
+    """Sanitize a text such as a traceback. Its further lines are indented, so that none passes for a log line."""
+    return "\n  ".join(map(escape_controls, mask_secrets(text).rstrip("\n").split("\n")))
 
 
-def sanitize_traceback(text: str) -> str:
-    """Sanitize a traceback, and indent it, so that the text of an exception cannot pass for a log line."""
-    return "\n".join(f"  {escape_controls(line)}" for line in mask_secrets(text).rstrip("\n").split("\n"))
+def print_sanitized(text: str) -> None:
+    """Print to standard error, which may be the journal."""
+    print(sanitize_lines(text), file=sys.stderr)
+
+
+def sanitize_uncaught_exceptions() -> None:
+    """Sanitize the tracebacks that Python prints when an exception ends the process or a thread."""
+    sys.excepthook = lambda _type, error, _traceback: _print_exception(error)
+    threading.excepthook = lambda arguments: _print_exception(arguments.exc_value)
+
+
+def _print_exception(error: BaseException | None) -> None:
+    import traceback  # It would slow down every command.
+
+    if error is not None and not isinstance(error, SystemExit):
+        print_sanitized("".join(traceback.format_exception(error)))

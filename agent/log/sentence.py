@@ -44,9 +44,16 @@ _HEAD_OPTIONS = ("--head", "--head-uid", "--peer")
 class Event:
     """The MESSAGE_ID of an event, and the templates of its sentence."""
 
-    def __init__(self, message_id: str, *templates: str) -> None:
+    def __init__(self, message_id: str, *templates: str, by_route: Mapping[str, str] | None = None) -> None:
         self.message_id = message_id
         self.templates = templates
+        self.by_route = by_route or {}
+        """The preferred templates for some requests, by method and route."""
+
+    def select_templates(self, facts: Mapping[str, Any]) -> Sequence[str]:
+        """Return the templates for one line, the best first."""
+        preferred = self.by_route.get(f"{facts.get('method')} {facts.get('route')}")
+        return (preferred, *self.templates) if preferred else self.templates
 
 
 def format_message(event: str, templates: Sequence[str], facts: Mapping[str, Any]) -> str:
@@ -55,7 +62,9 @@ def format_message(event: str, templates: Sequence[str], facts: Mapping[str, Any
     if sentence is None:
         pairs = [f"{key}={_format_value(value)}" for key, value in facts.items() if key not in _FIELD_ONLY]
         return _printable(" ".join([event, *pairs]))
-    line = f"{event}: {sentence}" if sentence else event
+    line = event
+    if sentence:
+        line += f" ({sentence})" if ":" in event else f": {sentence}"
     if todo := facts.get("todo"):
         line = f"{line.removesuffix('.')}. {_format_advice(todo)}"
     return _printable(line)
@@ -64,7 +73,7 @@ def format_message(event: str, templates: Sequence[str], facts: Mapping[str, Any
 def format_name(value: object) -> str:
     """Return a name, in quotes if it could pass for several names or for a part of the sentence."""
     text = str(value)
-    return text if re.fullmatch(_PLAIN_NAME, text) else _quote(text)
+    return _printable(text if re.fullmatch(_PLAIN_NAME, text) else _quote(text))
 
 
 def _fill_first(templates: Sequence[str], facts: Mapping[str, Any]) -> str | None:
@@ -100,7 +109,7 @@ def _format_item(key: str, value: Any, style: str) -> str:
     if style == "text" or isinstance(value, Worded):
         return _format_text(Message.of(value))
     if key != "filename" and (name := HEAD_NAMES.by_uid.get(value)):
-        return f"{name} ({value})" if style == "uid" else name
+        return f"{name} ({value})" if style == "uid" and name != value else name
     return format_name(value.removesuffix(".service") if style == "unit" else value)
 
 
@@ -116,16 +125,21 @@ def _format_number(number: float, style: str) -> str:
 
 def _format_caller(facts: Mapping[str, Any]) -> str:
     """Raise KeyError outside a request."""
-    templates = (
-        "{on_behalf_of} on {peer}",
-        "{local_user}",
-        "user {local_uid}",
-        "{subject} (token) at {peer}",
-        "{peer}",
-    )
-    if caller := _fill_first(templates, facts):
-        return caller
-    raise KeyError("caller")
+    peer = _format_fact("peer", facts.get("peer", "local"), "")
+    if operator := re.match(r"uid (\d+) ", str(facts.get("on_behalf_of"))):  # From the header X-Operator.
+        return f"{_format_user(operator[1])} on {peer}"
+    if "local_user" in facts:
+        return format_name(facts["local_user"])
+    if "local_uid" in facts:
+        return _format_user(str(facts["local_uid"]))
+    if "peer" not in facts:
+        raise KeyError("caller")
+    return f"{format_name(facts['subject'])} at {peer}" if "subject" in facts else peer
+
+
+def _format_user(uid: str) -> str:
+    """Only root has the same name on all machines."""
+    return "root" if uid == "0" else f"user {format_name(uid)}"
 
 
 def _format_advice(todo: object) -> str:

@@ -18,7 +18,9 @@ from typing_extensions import override
 
 from agent.base.probe import Probe
 from agent.log import journald
+from agent.log.facts import sanitize_facts
 from agent.log.head_names import HEAD_NAMES
+from agent.log.sanitize import sanitize_lines
 from agent.log.throttle import SUBJECT_QUOTA, LogLine, Quota, subject_of
 from agent.log.writer import SYSLOG_IDENTIFIER, JournalWriter
 
@@ -30,6 +32,7 @@ CALLER: ContextVar[Mapping[str, Any]] = ContextVar("caller", default={})  # noqa
 P = ParamSpec("P")
 R = TypeVar("R")
 
+_NOT_FACTS = ("event", "level", "timestamp", "exception")
 _EVENT_QUOTAS: dict[str, Quota | None] = {
     "Request forwarded between heads": Quota(1, 600.0),  # The option --watch of cw-headctl repeats a request.
     # No later line would repeat these.
@@ -65,9 +68,20 @@ def add_request_fields(_: Any, __: str, event: MutableMapping[str, Any]) -> Muta
     return event
 
 
+def _sanitize(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    """Do for standard error and its copy what `journald.build_fields` does for the journal."""
+    trace = event.pop("exception", None)
+    event.update(sanitize_facts(event))
+    if trace:
+        event["exception"] = sanitize_lines(trace)
+    return event
+
+
 def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    facts = {key: value for key, value in event.items() if value is not None and key not in _NOT_FACTS}
+    message = journald.build_message(event["event"], facts)
     with contextlib.suppress(OSError), path.open("a", encoding="ascii") as file:
-        file.write(json.dumps({"peer": CALLER.get().get("peer"), **event}, default=str) + "\n")
+        file.write(json.dumps({"peer": CALLER.get().get("peer"), **event, "message": message}, default=str) + "\n")
     return event
 
 
@@ -147,7 +161,7 @@ class Logging:
             colors = sys.stderr.isatty() and "NO_COLOR" not in os.environ
             stamp = structlog.processors.TimeStamper(fmt="%H:%M:%S", utc=False)
             copies = [partial(_append_json, self._copy)] if self._copy else []
-            output = [stamp, *copies, structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)]
+            output = [_sanitize, stamp, *copies, structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)]
         structlog.configure(
             processors=[*shared, *output],
             wrapper_class=structlog.make_filtering_bound_logger(level),

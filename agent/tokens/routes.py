@@ -13,6 +13,7 @@ from agent.base.wire import Changed
 from agent.config.values import duration
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenStore
+from agent.tokens.token_id import read_token_id
 from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, Token, TokenRecord
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
@@ -64,7 +65,7 @@ async def list_tokens(request: RequestContext, token_store: TokenStore) -> Resul
 @Route(REVOKE_TOKEN, RouteAccess.ROOT)
 async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result[TokenRecord]:
     """Revoke a token on all heads."""
-    token_id = request.path_param("id")
+    token_id = read_token_id(request.path_param("id"))
     request.audit_fields["token_id"] = token_id
     revoked, changed = await token_store.revoke(token_id)
     log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)

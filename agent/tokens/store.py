@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime
 
 import msgspec
@@ -15,12 +14,12 @@ from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
+from agent.tokens.token_id import TOKEN_ID
 from agent.tokens.wire import TokenRecord
 from agent.web.token_claims import Claims
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""
-_ID = re.compile("[0-9a-f]{16}")
 _MAX_REVOCATIONS = 100
 """Revocations in one commit. etcd's default limit is 128 writes."""
 
@@ -96,7 +95,7 @@ class TokenStore:
 
         async def attempt() -> tuple[TokenRecord, bool]:
             record = await self._store.get(Kind.TOKEN, token_id)
-            if record is None and (end := self.unlisted_until) and _ID.fullmatch(token_id):
+            if record is None and (end := self.unlisted_until) and TOKEN_ID.fullmatch(token_id):
                 record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(TokenRecord("", (), "", end)))
             if record is None:
                 raise NotFound(

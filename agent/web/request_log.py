@@ -1,4 +1,4 @@
-"""Logs requests. Lines with AUDIT=1 are the audit: every attempt to change something, and every denied request."""
+"""Logs requests. Lines with AUDIT=1 are the audit: every attempt to change something, and denied requests."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from agent.base.errors import AgentError
 from agent.base.forms import YES
 from agent.base.threads import USER_DATABASE
 from agent.config import LiveConfig
+from agent.log.facts import Worded
 from agent.log.outage import RepeatedRefusals
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
@@ -51,12 +52,15 @@ class RequestLog:
         return monotonic() - self.started_at
 
     @property
+    def is_dry_run(self) -> bool:
+        """Return whether the request only asks what it would change."""
+        has_flag = self.route is not None and "dry_run" in self.route.flags
+        return has_flag and self.request.query.get("dry_run", "0").strip().lower() in YES
+
+    @property
     def is_write(self) -> bool:
         """Return whether the request would change something."""
-        if self.route is None:
-            return False
-        is_dry_run = "dry_run" in self.route.flags and self.request.query.get("dry_run", "0").strip().lower() in YES
-        return self.route.is_write and not is_dry_run
+        return self.route is not None and self.route.is_write and not self.is_dry_run
 
     @property
     def is_between_agents(self) -> bool:
@@ -113,7 +117,7 @@ class RequestLogger:
             fields |= {"subject": error.claims.subject, "token_id": error.claims.token_id}
         if error is None:
             if status < 400:
-                log.info("Request changed something" if entry.is_write else "Request forwarded between heads", **fields)
+                log.info("Change applied" if entry.is_write else "Request forwarded between heads", **fields)
         elif (error.code, status) == ("not-ready", 503) or entry.is_between_agents or self._is_transient(entry, error):
             fields.pop("audit", None)  # Health checks and other agents repeat their requests, and report what lasts.
             log.debug("Request refused", **fields, reason=error.reason)
@@ -122,7 +126,7 @@ class RequestLogger:
                 "Request failed" if status >= 500 else "Request refused",
                 **fields,
                 code=error.code,
-                reason=error.reason,
+                reason=Worded(error.message),
             )
 
     def log_exception(self, entry: RequestLog) -> None:
@@ -139,6 +143,7 @@ class RequestLogger:
         is_audit = entry.route is not None and (entry.is_write or status in DENIED_STATUSES)
         return {
             **({"audit": 1} if is_audit else {}),
+            **({"dry_run": 1} if entry.is_dry_run else {}),
             "method": entry.request.method,
             "route": entry.route_path,
             "path": entry.request.path[:200],
@@ -154,6 +159,8 @@ class RequestLogger:
         fields: dict[str, Any] = {}
         if (head := entry.target_head) is not None:
             fields["head_uid"] = self._resolve_self(head)
+            if fields["head_uid"] != self._live.config.head.uid:
+                fields |= {"forwarded_to": fields["head_uid"]}
         if isinstance(entry.request, web.Request) and entry.route is not None and entry.caller is not None:
             if (uid := entry.request.match_info.get("uid")) is not None:
                 fields["head_uid" if entry.route.path.startswith("/head/") else "object"] = self._resolve_self(uid)

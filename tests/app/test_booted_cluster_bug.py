@@ -45,7 +45,7 @@ def test_a_bug_in_the_scan_stops_only_the_scan(heads):
     assert all(cluster.well(one) for one in machines)
     assert [one.show(UNIT, "MainPID") for one in machines] == processes
     last_run = head.journal().rpartition("Agent is stopping")[2]
-    assert last_run.count("Job raised an exception job=files\nTraceback") == 1
+    assert last_run.count("Job raised an exception: files\nTraceback") == 1
 
     heads.shut_down_all(machines)
     assert len([text for text in bugs.SEEN if "KeyError: 'odd'" in text]) == 3, "other tests would miss such a bug"

@@ -125,7 +125,7 @@ def test_a_journal_that_is_stuck_does_not_stall_the_agent(fresh: Callable[[], He
         assert one.api("POST", "/repos", {"name": f"repo{number}"}, timeout=5).status == 201
 
     one.systemctl("kill", "--signal=CONT", "systemd-journald.service")
-    wait_for(lambda: one.journal().count("route=/repos") == 1200, "the lines that were held back")
+    wait_for(lambda: one.journal().count("created the repository") == 1200, "the lines that were held back")
 
 
 def test_without_a_journal_the_agent_goes_on(fresh: Callable[[], Head]) -> None:
@@ -139,7 +139,7 @@ def test_without_a_journal_the_agent_goes_on(fresh: Callable[[], Head]) -> None:
 
     one.systemctl("start", *units[1:], units[0])
     assert one.api("POST", "/images", {"name": "last"}).status == 201
-    wait_for(lambda: "/images" in one.journal(), "the journal to be written again")
+    wait_for(lambda: "created the image" in one.journal(), "the journal to be written again")
 
 
 @pytest.mark.parametrize("moment", range(3))

@@ -54,7 +54,7 @@ def test_an_agent_that_keeps_crashing_under_load_holds_back_and_is_found_by_its_
     one.start_agent()
 
     def delays() -> list[str]:
-        return re.findall(r"Start delayed starts=\d+ seconds=(\d+)", one.journal())
+        return re.findall(r"Start delayed: by (\d+) s", one.journal())
 
     calling = "while :; do curl -s --max-time 2 --unix-socket /run/clusterware-head-agent.sock http://h/healthz; done"
     with subprocess.Popen(one.argv("sh", "-c", calling), stdout=subprocess.DEVNULL) as caller:
@@ -122,7 +122,7 @@ def test_a_bad_configuration_is_one_clear_line_and_no_loop(fresh: Callable[[], H
 
     assert (one.show(UNIT, "ExecMainStatus"), one.show(UNIT, "NRestarts")) == ("78", "0")
     (said,) = [line for line in one.journal().splitlines() if "[files] rot" in line]
-    assert said.startswith(f"Configuration refused reason='{CONFIG}:2: [files] rot: is not a key; must be one of ")
+    assert said.startswith(f"Configuration refused: {CONFIG}:2: [files] rot: is not a key; must be one of ")
     event = f"MESSAGE_ID={MESSAGE_IDS['Configuration refused']}"  # which the catalog explains
     assert said in one.run("journalctl", "-p", "err", "--output=cat", "-u", UNIT, event).stdout
 

@@ -118,13 +118,13 @@ def test_the_journal_is_shown_by_unit_by_request_and_as_it_grows(ill: Head) -> N
         return ill.run("cw-headctl", "logs", *words).stdout.splitlines()
 
     wait_for(lambda: len(lines(*narrow)) == 2, "the action and its audit")
-    assert all(f"request_id={request['X-Request-Id']}" in line for line in lines(*narrow))
+    assert {json.loads(line)["REQUEST_ID"] for line in lines(*narrow, "--json")} == {request["X-Request-Id"]}
     assert len(lines("-n", "3")) == 3
     assert json.loads(lines(*narrow, "--json")[0])["UNIT"] == "clusterware-ill.service"
     ill.run("journalctl", "--update-catalog")  # as the package's installation does
     assert "Subject: " in "".join(lines(*narrow, "-x"))
 
-    follow = ill.argv("cw-headctl", "logs", "-f", "--unit", "clusterware-ill")
+    follow = ill.argv("cw-headctl", "logs", "-f", "--json", "--unit", "clusterware-ill")
     with subprocess.Popen(follow, stdout=subprocess.PIPE, text=True) as following:
         assert following.stdout is not None
         shown = iter(following.stdout)

@@ -26,7 +26,7 @@ from agent.heads.sole_files import MAX_SOLE_FILES
 from agent.images.objects import schemas as object_schemas
 from agent.images.prune.pruned_records import MAX_PRUNES
 from agent.images.validation.file_fields import MAX_FILENAME_BYTES
-from agent.log.journald import MAX_VALUE_LENGTH
+from agent.log.facts import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE

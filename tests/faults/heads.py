@@ -83,7 +83,7 @@ class Head:
         else:
             lines = [datagram.decode(errors="replace") for datagram in self.journal]
         facts = [rf"{key}='?{re.escape(finding[name])}" for key, name in _FACTS.items()]
-        matching = [line for line in lines if all(re.search(fact, line) for fact in facts)]
+        matching = [line for line in lines if all(re.search(fact, line, re.IGNORECASE) for fact in facts)]
         return [event[1] for line in matching if (event := re.search(r"Finding (raised|changed|cleared)", line))]
 
     def usage(self) -> Usage:

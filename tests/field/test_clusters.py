@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import platform
+import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -135,8 +136,8 @@ def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads, numb
         copy.run("sh", "-c", f"ip addr flush dev eth0; systemctl start {UNIT}; ip addr add {copy.address}/24 dev eth0")
     else:
         copy.systemctl("start", "--no-block", UNIT)
-    output = f"another machine runs as head {original.uid}, at https://{original.address}"
-    wait_for(lambda: output in copy.journal(), "the copy to stop itself", 60)
+    output = rf"another machine runs as (head {original.uid}|{original.name}|{original.uid[:8]}\w*), at https://{original.address}"
+    wait_for(lambda: re.search(output, copy.journal()), "the copy to stop itself", 60)
     wait_for(lambda: "Another machine runs as this head" in original.journal(), "the original to say so")
     assert copy.address in original.journal()
     assert copy.show(ETCD, "ActiveState") == "inactive"
@@ -168,7 +169,7 @@ def test_head_was_off_for_400_days(cluster: Cluster) -> None:
     head.set_clock("-400d")
     head.set_clock("")
     cluster.settled(seconds=60)
-    assert "reason='it expires soon'" in head.journal()
+    assert "Head certificate issued: it expires soon" in head.journal()
 
 
 def test_head_is_installed_again_with_its_uid(cluster: Cluster) -> None:

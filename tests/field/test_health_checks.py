@@ -151,7 +151,7 @@ def test_an_ignored_finding_no_longer_makes_status_end_with_3(head: Head) -> Non
     head.systemctl("restart", UNIT)
     failed(head, "hangs")
     assert head.run("cw-headctl", "status").returncode == 0
-    assert f"finding={ids[0]}" in head.journal()
+    assert any(line.startswith("Finding ignored") and f"[{ids[0]}]" in line for line in head.journal().splitlines())
     assert head.run("cw-headctl", "status", "--unignore", ids[0], check=False).returncode == 3
 
 

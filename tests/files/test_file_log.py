@@ -139,15 +139,17 @@ def log_deletions(names: Sequence[str]) -> list[journald.Fields]:
 )
 def test_no_name_is_lost_or_cut(names: list[str]) -> None:
     lines = log_deletions(names)
-    assert [value for fields in lines for field, value in fields if field == "FILENAME"] == names
+    assert [value for fields in lines for field, value in fields if field == "FILENAME"] == [
+        name.replace("\1", r"\x01") for name in names
+    ]
     assert len(lines) < len(names) / 4
     for fields in lines:
         assert len(journald.encode_datagram(fields)) < 200_000
         message = dict(fields)["MESSAGE"]
-        assert all(repr(value)[1:-1] in message for field, value in fields if field == "FILENAME")
+        assert all(value in message for field, value in fields if field == "FILENAME")
 
 
 def test_odd_names_are_readable_and_cannot_pass_for_others() -> None:
     _, fields = log_deletions(["first", os.fsdecode(b"caf\xe9"), "two\nlines", "a,b"])
-    assert [value for field, value in fields if field == "FILENAME"] == ["caf\\xe9", "two\nlines", "a,b"]
-    assert r"filename=[caf\xe9,'two\nlines','a,b']" in dict(fields)["MESSAGE"]
+    assert [value for field, value in fields if field == "FILENAME"] == ["caf\\xe9", "two\\nlines", "a,b"]
+    assert r': caf\xe9, two\nlines, "a,b" (watermark)' in dict(fields)["MESSAGE"]

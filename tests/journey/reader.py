@@ -108,7 +108,13 @@ class Reader:
         entries = [entry for entry in map(json.loads, lines) if entry["__CURSOR"] not in self._seen]
         self._seen |= {entry["__CURSOR"] for entry in entries}
         ours = (entry for entry in entries if any(_WATCHED.search(str(entry.get(key))) for key in _SOURCES))
-        return [f"{head.name}: {entry.get('SYSLOG_IDENTIFIER')}: {entry['MESSAGE']}" for entry in ours]
+        return [f"{head.name}: {_describe(entry)}" for entry in ours]
+
+
+def _describe(entry: Mapping[str, object]) -> str:
+    """Return a line with the fields that identify a finding or an error."""
+    fields = "".join(f" {name.lower()}={entry[name]}" for name in ("CAUSE", "CODE") if name in entry)
+    return f"{entry.get('SYSLOG_IDENTIFIER')}: {entry['MESSAGE']}{fields}"
 
 
 def _is_well(head: Head) -> bool:

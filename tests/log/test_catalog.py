@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.log.message_ids import MESSAGE_IDS
+from agent.log.message_ids import EVENTS, MESSAGE_IDS
+from agent.log.sentence import PLACEHOLDER
 from tests.log.log_calls import AGENT, LogCall, lent_loggers, log_calls
 
 CATALOGS = sorted((AGENT.parent / "systemd").glob("*.catalog"))
@@ -18,6 +19,13 @@ ALWAYS = frozenset({"head_uid"})
 """Fields that every line in the journal has."""
 BY_COMMAND = frozenset({"local_uid", "local_user"})
 """Fields that every line of cw-headctl has."""
+INDIRECT = frozenset({"caller", "head_name"})
+"""Facts of a sentence that no log call gives."""
+BY_MODULE = {
+    "agent/web/request_log.py": {"name", "unit"},
+    "agent/log/writer.py": {"unit", "filename", "head_uid", "peer"},
+}
+"""Facts that a module passes on: from the handler of a request, and from a suppressed line."""
 WIDEST = 100
 """Columns."""
 SECTIONS = ("Cause: ", "Do: ")
@@ -109,3 +117,12 @@ def test_fields_in_an_entry_exist_in_the_event(calls: list[LogCall]) -> None:
     for entry in ENTRIES:
         shown = set(re.findall(r"@([^@\s]+)@", entry.text))
         assert shown <= {name.upper() for name in fields_of(entry.subject, calls)}, entry.subject
+
+
+def test_facts_in_a_sentence_exist_in_the_event(calls: list[LogCall]) -> None:
+    for text, event in EVENTS.items():
+        given = set(INDIRECT)
+        for call in calls:
+            if text in call.events:
+                given |= call.fields | BY_MODULE.get(call.where.partition(":")[0], set())
+        assert {fact for template in event.templates for fact, _ in re.findall(PLACEHOLDER, template)} <= given, text

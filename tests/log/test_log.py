@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.command_journal import CommandJournal
-from agent.log.journald import build_fields
+from agent.log.journald import build_fields, encode_datagram
 from agent.log.message_ids import MESSAGE_IDS
 
 ROOT = Path(__file__).parents[2]
@@ -121,11 +121,37 @@ def test_a_value_cannot_add_a_field(journald: socket.socket) -> None:
     logged(code, style="journal", journal=journald.getsockname())
 
     line = journald.recv(65536)
-    name = b"x\nPRIORITY=0"
-    assert b"NAME\n" + len(name).to_bytes(8, "little") + name + b"\n" in line
+    assert rb"NAME=x\nPRIORITY=0" in line.split(b"\n")
     assert line.split(b"\n").count(b"PRIORITY=4") == 1
     assert b"BOOT_ID=forged\n" in line
     assert b"_BOOT_ID" not in line
+
+
+def test_a_traceback_cannot_add_a_field() -> None:
+    text = b"x\nPRIORITY=0"
+    assert encode_datagram([("MESSAGE", text.decode())]) == b"MESSAGE\n%s%s\n" % (len(text).to_bytes(8, "little"), text)
+
+
+@pytest.mark.parametrize("style", ["console", "journal"])
+def test_no_output_has_a_secret_or_an_escape_code(style: str, journald: socket.socket, tmp_path: Path) -> None:
+    copy = tmp_path / "copy"
+    copy.touch()
+    code = f"""
+import pathlib, threading
+from agent.log.sanitize import sanitize_uncaught_exceptions
+sanitize_uncaught_exceptions()
+logging_ = Logging("info", {style!r}, {journald.getsockname()!r}, copy=pathlib.Path({str(copy)!r}))
+text = "http://a/?b=" + "hunter2 " + chr(27) + "[2J" + chr(10) + "Agent started"
+def fail():
+    raise ValueError(text)
+log.error("Job failed", job=[text], reason=text, exc_info=ValueError(text))
+threading.Thread(target=fail).start()
+"""
+    output = logged(code) + copy.read_text()
+    if style == "journal":
+        output += journald.recv(65536).decode(errors="replace")
+    assert output.count("ValueError: http://a/?b=***") >= 2
+    assert [bad for bad in ("hunter2", "\x1b[", "\\u001b", "\nAgent started") if bad in output] == []
 
 
 def test_a_line_that_is_too_long_is_cut(journald: socket.socket) -> None:

@@ -100,9 +100,9 @@ def test_what_root_changes_without_the_agent_is_audited_too(head: Head) -> None:
     head.run("cw-headctl", "config", "apply")
 
     (line,) = wait_for(lambda: audit()[before:], "the line of the audit")
-    assert line.startswith(f"Configuration applied result=done head_uid={head.uid} done=")
+    assert line.startswith("Configuration applied: ")
     assert str(POLKIT_RULE) in line
-    assert line.endswith("local_uid=0 local_user=root")
+    assert line.endswith(", by root")
     forged = "logger --journald <<< $'MESSAGE=Forged\\nAUDIT=1\\nSYSLOG_IDENTIFIER=cw-headctl'"
     head.run("runuser", "-u", "nobody", "--", "bash", "-c", forged)
     wait_for(lambda: "Forged" in audit(), "the line of somebody else's")

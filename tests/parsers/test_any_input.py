@@ -47,6 +47,7 @@ from agent.files.platform import answers
 from agent.heartbeat import message as heartbeat
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.log.journal_query import range_options
+from agent.log.sanitize import sanitize_lines
 from agent.peers.head_record import HEADS
 from agent.records.etcd.errors import parse_error
 from agent.records.etcd.key_layout import KeyLayout
@@ -61,6 +62,7 @@ from agent.tls.ca_certificates import parse_cas
 from agent.tls.key_checks import check_ca_pem, ssh_fingerprint
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tokens.ssh_keys import UnusableKey, parse_verification_key
+from agent.tokens.token_id import read_token_id
 from agent.web.digests import parse_digests
 from agent.web.file_response import select_range
 from agent.web.forwarding import parse_operator
@@ -247,7 +249,7 @@ PARSERS = {
         texts("etcd Version: 3.5.16", "3.6.0-rc.1", "Id=a.service\nA=b\n\nId=c", "password=a Authorization: Bearer b"),
         Parser(partial(describe_unsupported, "etcd")),
         Parser(lambda text: version_problem(text, "3.5.0", text)),
-        *map(Parser, (parse_units, redact_secrets)),
+        *map(Parser, (parse_units, redact_secrets, sanitize_lines, read_token_id)),
     ),
     "headers and parameters": (
         texts(f"sha-256=:{base64.b64encode(bytes(32)).decode()}:, a=:AA==:", "bytes=1-5", "1h", "2026-01-01T00:00:00Z"),

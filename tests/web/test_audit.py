@@ -18,8 +18,10 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, Unavailable
+from agent.log.journald import build_fields
 from agent.log.setup import CALLER
 from agent.tokens.jwt import JwtMaker
+from agent.tokens.token_id import read_token_id
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import UserNames
 from agent.web.router import Route, RouteAccess
@@ -76,7 +78,7 @@ async def test_a_change_is_audited_with_its_caller_and_result(local: aiohttp.Cli
 
     assert (line["local_uid"], line["local_user"], line["peer"]) == (0, pwd.getpwuid(0).pw_name, "local")
     assert (line["method"], line["route"], line["unit"]) == ("POST", "/act", ["a.service", "b.service"])
-    assert (line["event"], line["status"], line["result"]) == ("Request changed something", 200, "done")
+    assert (line["event"], line["status"], line["result"]) == ("Change applied", 200, "done")
     assert 0 <= line["took"] < 60
     assert line["request_id"]
 
@@ -161,7 +163,7 @@ async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[LocalHea
         )
     assert status == 200
     keys, change = audit(lines)
-    assert (keys["event"], change["event"]) == ("Head key changed", "Request changed something")
+    assert (keys["event"], change["event"]) == ("Head key changed", "Change applied")
     for line in (keys, change):
         assert (line["subject"], line["peer"], line["head_uid"]) == ("alice", "127.0.0.1", second.uid)
         assert line["token_id"]
@@ -269,3 +271,39 @@ async def test_a_slow_user_directory_delays_only_one_request() -> None:
 
 async def test_an_unknown_uid_has_no_name() -> None:
     assert await UserNames().get(4_000_000_000) is None
+
+
+def messages(lines: list[Line], event: str) -> list[str]:
+    return [dict(build_fields(event, "info", line, "test"))["MESSAGE"] for line in lines if line["event"] == event]
+
+
+async def test_a_change_names_its_object_and_fields_without_values(heads: list[LocalHead]) -> None:
+    with log_lines() as lines:
+        _, created = await heads[0].ask("POST", "/images", {"name": "gpu"})
+        await heads[0].ask("PATCH", f"/image/{created['data']}", {"name": "gpu", "description": "private"})
+        await heads[0].ask("DELETE", f"/image/{created['data']}")
+    user = pwd.getpwuid(os.getuid()).pw_name
+    assert messages(lines, "Change applied") == [
+        f"Change applied: {user} created the image gpu",
+        f"Change applied: {user} changed the image gpu: description",
+        f"Change applied: {user} deleted the image gpu",
+    ]
+    assert "private" not in str(audit(lines))
+
+
+async def test_both_heads_log_a_forwarded_dry_run_as_such(heads: list[LocalHead]) -> None:
+    first, second = heads
+    with log_lines() as lines:
+        await first.ask("DELETE", "/head/files/unused?dry_run=1", headers={"X-Head": second.uid})
+    assert ["dry run of DELETE" in line for line in messages(lines, "Request forwarded between heads")] == [True] * 2
+
+
+@pytest.mark.root
+async def test_a_token_revokes_itself_and_is_not_logged(heads: list[LocalHead]) -> None:
+    _, made = await heads[0].ask("POST", "/head/token", {"permissions": ["HeadsRead"], "lifespan": "1h"})
+    token = made["data"]["token"]
+    with log_lines() as lines:
+        await heads[0].ask("DELETE", f"/token/{token}")
+    assert await over_tls(heads[0], "GET", "/heads", token) == 401
+    assert messages(lines, "Change applied") == [f"Change applied: root revoked the token {read_token_id(token)}"]
+    assert token.split(".")[1][:40] not in str([build_fields("Any", "info", line, "test") for line in lines])

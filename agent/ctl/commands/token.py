@@ -17,6 +17,7 @@ from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.ctl.screen import Line, Prose, Verbatim, age
 from agent.heads.wire import SHOW_HEAD
+from agent.tokens.token_id import read_token_id
 from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, TokenRequest
 
 _JOIN_COMMAND = "make the join command"
@@ -37,7 +38,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_command(commands, "ls", list_tokens, "List the tokens that have not expired", scope="this head")
     summary = "Revoke a token: all heads refuse it from now on"
     revoke = add_command(commands, "revoke", revoke_token, summary, scope="this head", root=True)
-    revoke.add_argument("id", metavar="ID", help="an id as `cw-headctl token ls` lists it")
+    revoke.add_argument(
+        "id", metavar="ID", type=read_token_id, help="an id as `cw-headctl token ls` lists it, or the token"
+    )
 
 
 def make_token(arguments: Namespace) -> CommandResult:

@@ -14,6 +14,7 @@ from agent.base.advice import CTL, Message, Text
 from agent.base.formatting import join_some
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Line, Table, in_pipe, sanitize, title
+from agent.log.facts import mask_message
 
 if TYPE_CHECKING:
     from agent.ctl.display.terminal import Terminal
@@ -89,8 +90,8 @@ def eprint(text: Line) -> None:
 
 
 def print_error(*texts: Text | CliError) -> None:
-    """Print a failure to standard error, after the name of the program."""
-    eprint(Message.join(": ", [CTL, *texts]))
+    """Print a failure to standard error, after the name of the program. Secrets that it quotes are masked."""
+    eprint(mask_message(Message.join(": ", [CTL, *texts])))
 
 
 def print_warning(text: str) -> None:

@@ -47,8 +47,9 @@ class ChangeReporter:
     ) -> dict[str, Any] | None:
         """Return the `ChangeMeta` of a committed change, or None if there is no warning.
 
-        `earlier_warnings` are those of the checks before the commit.
+        `earlier_warnings` are those of the checks before the commit. The audit line gets the object's name.
         """
+        request.audit_fields |= _audit_fields(before, after)
         warnings = list(earlier_warnings)
         try:
             related = await self._read_related(before, after)
@@ -100,3 +101,12 @@ class ChangeReporter:
             related += await self._objects[Kind.BOOTCONFIG].list_records()
         unique = {(record.kind, record.uid): record for record in related}
         return list(unique.values())
+
+
+def _audit_fields(before: Record | None, after: Record | None) -> dict[str, Any]:
+    """Return the name of an object and its changed fields. Their values may be secret, as in a kernel command line."""
+    if before is None or after is None:
+        record = before or after
+        return {"name": record.name} if record else {}
+    names = sorted({*before.body, *after.body})
+    return {"name": after.name, "fields": [name for name in names if before.body.get(name) != after.body.get(name)]}
