@@ -134,7 +134,7 @@ def log_deletions(names: Sequence[str]) -> list[journald.Fields]:
     [
         pytest.param([f"build-{number}.img" for number in range(20_000)], id="many"),
         pytest.param([f"{number:04}" + "x" * 4092 for number in range(100)], id="long"),
-        pytest.param([f"{number:04}" + "\1" * 4092 for number in range(20)], id="unprintable"),
+        pytest.param([f"{number:04}" + "\1" * 4092 for number in range(100)], id="unprintable"),
     ],
 )
 def test_no_name_is_lost_or_cut(names: list[str]) -> None:
