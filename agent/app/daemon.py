@@ -20,6 +20,7 @@ import structlog
 
 from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
+from agent.base.advice import Message, Worded
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops
@@ -111,7 +112,7 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
         status = os.EX_CONFIG
     except* AgentError as group:
         for err in _leaf_exceptions(group):
-            log.error("Agent failed", reason=str(err))
+            log.error("Agent failed", reason=Worded(Message.of(err), str(err)))
         status = 1
     except* Exception as group:
         log.error("Agent failed unexpectedly", exc_info=group)

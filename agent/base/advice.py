@@ -260,6 +260,18 @@ def read_steps(steps: Any) -> tuple[AdviceStep, ...]:
         return ()
 
 
+class Worded(str):
+    """The value of a journal field, for which a sentence shows `message`."""
+
+    message: Message
+
+    def __new__(cls, message: Message, field: str | None = None) -> Self:
+        """By default, the field has the plain text of the message."""
+        self = super().__new__(cls, message if field is None else field)
+        self.message = message
+        return self
+
+
 def new_token_command(*permissions: str) -> Command:
     """Return the command that prints a token with these permissions, or else with that to list the heads."""
     return ctl("token", "--lifespan", "1h", "--permissions", ",".join(sorted(permissions)) or "HeadsRead", root=True)

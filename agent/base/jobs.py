@@ -14,6 +14,7 @@ from typing import NamedTuple, TypeVar
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError
 from agent.base.outage import Outage
 
@@ -90,7 +91,7 @@ class JobMonitor:
         except JobFailed:
             pass
         except AgentError as err:
-            log.warning("Job failed", job=job, about=subject or None, reason=err.reason)
+            log.warning("Job failed", job=job, about=subject or None, reason=Worded(err.message))
 
     def _record(self, job: str, subject: str, err: BaseException) -> None:
         self.list_failures()  # Forgets the old ones.

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, NoReturn, ParamSpec
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message
+from agent.base.advice import Message, Worded
 from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, WritesPaused
 from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
@@ -209,7 +209,7 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
         # Both stop many loops at once, and have their own lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
     elif outage.should_log(error.reason) and not isinstance(error, JobFailed):  # A bug has its own line too.
-        log.warning("Periodic work failed", loop=loop.name, reason=error.reason)
+        log.warning("Periodic work failed", loop=loop.name, reason=Worded(error.message))
 
 
 def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: float) -> Pause:

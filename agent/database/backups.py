@@ -11,7 +11,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
@@ -117,14 +117,16 @@ class BackupManager:
         except AgentError as err:
             with suppress(AgentError):
                 await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
-            log.warning("Backup failed", reason=err.reason, todo="fix this, then run: cw-headctl database backup")
+            log.warning(
+                "Backup failed", reason=Worded(err.message), todo="fix this, then run: cw-headctl database backup"
+            )
             raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)
         for old in select_surplus(await self.list_backups(), self._live.config.database.backups, backup.name):
             try:
                 await self.remove_file(old, "newer backups replace it")
             except Unavailable as err:  # The next backup tries again.
-                log.warning("Old backup not removed", backup=old.name, reason=err.reason)
+                log.warning("Old backup not removed", backup=old.name, reason=Worded(err.message))
         return backup
 
     async def select_to_free_space(self, free_share: float = 0.0, *, also_kept: bool = False) -> list[Backup]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import select_trusted_cas
@@ -23,4 +24,4 @@ def write_ca_file(members: ClusterMembers) -> None:
         try:
             write_atomically(path, "".join(cas).encode(), 0o644)  # /run is in memory.
         except Unavailable as err:
-            log.warning("CAs of the heads not written", file=str(path), reason=err.reason)
+            log.warning("CAs of the heads not written", file=str(path), reason=Worded(err.message))

@@ -13,7 +13,7 @@ import structlog
 
 from agent import __version__
 from agent.base.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
-from agent.base.advice import Message
+from agent.base.advice import Message, Worded
 from agent.base.dns import start_lookup
 from agent.base.errors import AgentError, Unavailable
 from agent.config import Config
@@ -54,7 +54,7 @@ class CertificateService:
                 runtime.disks, files, files.load_or_issue(clock.now()), clock, loops, self._on_change
             )
         except Unavailable as err:
-            log.error("Certificate cannot be used: only the Unix socket is served", reason=err.reason)
+            log.error("Certificate cannot be used: only the Unix socket is served", reason=Worded(err.message))
             self.problem = err.message
 
     def identity(self) -> HeadIdentity:
@@ -77,7 +77,7 @@ class CertificateService:
         try:
             await self._on_change(self.identity())
         except AgentError as err:
-            log.error("This head's own record is not written", reason=err.reason)
+            log.error("This head's own record is not written", reason=Worded(err.message))
         return tls
 
     async def _on_change(self, identity: HeadIdentity) -> None:

@@ -10,6 +10,7 @@ from typing import NoReturn, Protocol
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.histogram import Histogram
@@ -179,7 +180,7 @@ class HeartbeatService:
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY
             if error.code != CREDENTIALS_CHANGED and outage.should_log(error.reason, now, heartbeat.timeout):
-                log.warning("Heartbeats do not reach a head", head_uid=uid, reason=error.reason, todo=_TODO)
+                log.warning("Heartbeats do not reach a head", head_uid=uid, reason=Worded(error.message), todo=_TODO)
             else:
                 log.debug("Heartbeat link not open", head_uid=uid, reason=error.reason)
             if error.code != CREDENTIALS_CHANGED or seconds_open <= heartbeat.interval:

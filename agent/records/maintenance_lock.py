@@ -15,7 +15,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.exclusion import Claim, Exclusion
@@ -236,7 +236,9 @@ async def _release_with_retries(lock: RenewableLock) -> None:
             await lock.release()
         except AgentError as err:
             if delay is None or not isinstance(err, Unavailable):
-                log.warning("Lock not released: it expires by itself", lock=MAINTENANCE_LOCK, reason=err.reason)
+                log.warning(
+                    "Lock not released: it expires by itself", lock=MAINTENANCE_LOCK, reason=Worded(err.message)
+                )
                 return
             await asyncio.sleep(delay)
         else:

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from agent.base.advice import Message, Text
+from agent.base.advice import Message, Text, Worded
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
@@ -21,7 +21,6 @@ from agent.base.persistent_state import PersistentState
 from agent.base.service_names import full_name, short_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
-from agent.log.facts import Worded
 from agent.services.actions import own_unit
 from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner

@@ -14,6 +14,7 @@ from time import monotonic
 import structlog
 from typing_extensions import override
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError, Unavailable
 from agent.base.outage import Outage
 from agent.tls.ca_certificates import select_trusted_cas
@@ -73,7 +74,7 @@ class ServerTls:
         try:
             self._head_context = self._head_contexts.get(identity, self._trusted_cas)
         except AgentError as err:
-            log.warning("TLS keeps its former certificates: the new ones cannot be loaded", reason=err.reason)
+            log.warning("TLS keeps its former certificates: the new ones cannot be loaded", reason=Worded(err.message))
 
     def _log_refusal(self, reason: str) -> None:
         now = monotonic()

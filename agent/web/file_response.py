@@ -16,6 +16,7 @@ from typing import Protocol
 import structlog
 from aiohttp import web
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError, PreconditionFailed, RangeNotSatisfiable
 from agent.web.request_context import RequestContext, Result
 
@@ -75,7 +76,7 @@ async def send_file(request: RequestContext, file: ResponseFile, modified: int |
                     await response.write(block)
     except (AgentError, OSError) as err:
         if isinstance(err, AgentError):
-            log.warning("Download ended early", path=http.path, reason=err.reason)
+            log.warning("Download ended early", path=http.path, reason=Worded(err.message))
         response.force_close()
         if http.transport is not None:
             http.transport.abort()

@@ -10,6 +10,7 @@ from typing import Any, NoReturn, TypeVar
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError, Conflict
 from agent.base.exclusion import Claim, Exclusion
 from agent.cluster.membership.step_log import StepLog
@@ -110,7 +111,7 @@ class ChangeRunner:
         """Handle the errors here, because the client may have gone."""
         error = None if task.cancelled() else task.exception()
         if isinstance(error, AgentError):
-            log.error("Change of membership failed", reason=error.reason)
+            log.error("Change of membership failed", reason=Worded(error.message))
             self._end(change)
         elif error is not None:
             self._bugs.put_nowait(error)

@@ -18,7 +18,7 @@ import msgspec
 import structlog
 from msgspec.structs import asdict, replace
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, TimedOut, Unavailable
@@ -298,7 +298,7 @@ class MembershipManager:
                     await self._copy_records(directory, cluster)
                 break
             except Unavailable as err:
-                log.warning("Leave waits for the database", reason=err.reason)
+                log.warning("Leave waits for the database", reason=Worded(err.message))
                 await asyncio.sleep(RETRY_DELAY)
         await self._complete(change, directory, Membership())
         log.warning("Left the cluster", former=self._registry.members.cluster, remaining=others)
@@ -409,5 +409,7 @@ async def _retry_write(write: Callable[[], Awaitable[None]]) -> None:
             return await write()
         except Unavailable as err:
             if outage.should_log(err.reason):
-                log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
+                log.error(
+                    "Change of membership failed", reason=Worded(err.message), todo="fix this; the agent tries again"
+                )
             await asyncio.sleep(RETRY_DELAY)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.member.certificates import PeerTlsFiles
@@ -152,7 +153,9 @@ async def _stop_unused_member(unit: EtcdUnit) -> None:
     try:
         await unit.stop()
     except Unavailable as err:
-        log.warning("Unused database member not stopped", reason=err.reason, todo=f"run: systemctl stop {ETCD_UNIT}")
+        log.warning(
+            "Unused database member not stopped", reason=Worded(err.message), todo=f"run: systemctl stop {ETCD_UNIT}"
+        )
 
 
 async def _load_heads(registry: HeadRegistry) -> None:
@@ -162,7 +165,7 @@ async def _load_heads(registry: HeadRegistry) -> None:
         damaged = err.code == DatabaseDamaged.default_code
         restore = "use `database restore`. To list the backups: cw-headctl database backups"
         todo = restore if damaged else "fix this; the agent tries again by itself"
-        log.error("Database cannot be used", reason=err.reason, todo=todo)
+        log.error("Database cannot be used", reason=Worded(err.message), todo=todo)
 
 
 async def _start_member(

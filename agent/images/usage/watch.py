@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import msgspec
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.persistent_state import PersistentState
@@ -221,7 +222,7 @@ class ImageWatch:
             await self._state_file.write(msgspec.to_builtins(ages))
         except Unavailable as err:
             if self._is_saved:
-                log.warning("Ages of unused images not saved", reason=err.reason)
+                log.warning("Ages of unused images not saved", reason=Worded(err.message))
             self._is_saved = False
         else:
             self._is_saved = True

@@ -12,6 +12,7 @@ import aiohttp
 import msgspec
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError
 from agent.base.json_codec import JSON_ERRORS
 from agent.base.outage import Outage
@@ -82,7 +83,7 @@ class CacheWatcher:
                 await asyncio.sleep(RETRY_DELAY)
             except AgentError as err:
                 if outage.should_log(err.reason):
-                    log.warning("Database cannot be followed", reason=err.reason)
+                    log.warning("Database cannot be followed", reason=Worded(err.message))
                 await asyncio.sleep(ERROR_DELAY)
 
     def switch_member(self) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.json_codec import JSON_ERRORS
 from agent.records.etcd.client import EtcdClient
@@ -77,7 +78,7 @@ async def replace_all_records(
             [delete_op(*part) for part in layout.other_generations(found.generation)],
         )
     except AgentError as err:
-        log.warning("Former records not removed from etcd", reason=err.reason)
+        log.warning("Former records not removed from etcd", reason=Worded(err.message))
     return revision
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops, seconds_until_next
@@ -165,7 +166,7 @@ class QuorumCheck:
         self._reported_no_quorum = self.lacks_quorum
         if self._reported_no_quorum:
             effect = "reads return the last known records, marked as stale; changes are refused"
-            reason = self.failure.reason if self.failure else None
+            reason = Worded(self.failure.message) if self.failure else None
             log.warning("Database has no quorum", reason=reason, effect=effect)
             self._watcher.require_snapshot()  # The database may return from a snapshot.
         else:

@@ -9,12 +9,11 @@ from typing import NamedTuple
 
 import structlog
 
-from agent.base.advice import Message, Text
+from agent.base.advice import Message, Text, Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut
 from agent.base.service_names import short_name
 from agent.base.wire import steps_of
-from agent.log.facts import Worded
 from agent.services.actions import messages
 from agent.services.actions.affected_units import AffectedUnits, PropagationResult, find_affected, wait_for_affected
 from agent.services.actions.enablement import UnitFileActions

@@ -9,12 +9,11 @@ from functools import partial
 
 import structlog
 
-from agent.base.advice import Message
+from agent.base.advice import Message, Worded
 from agent.base.environment import Clock
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
-from agent.log.facts import Worded
 from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures

@@ -7,9 +7,8 @@ from dataclasses import dataclass
 
 import structlog
 
-from agent.base.advice import Message
+from agent.base.advice import Message, Worded
 from agent.doctor.finding import Level
-from agent.log.facts import Worded
 from agent.services.journal.incidents import Incidents
 from agent.services.state.assessment import Assessment
 from agent.services.state.unit_status import is_between_runs
