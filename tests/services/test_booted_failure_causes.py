@@ -58,6 +58,7 @@ def test_the_error_of_a_program_is_in_each_view(units: UnitFiles) -> None:
     assert (result["detail"], result["journal"][0]) == (cause, error)
     status = ctl(units, "services", "status", name)
     assert cause in status
+    assert "ended with exit status 71 cause" in " ".join(status.split())
     assert error in status
     wait_logged(units, "Service failed", name, "exit status 71", error)
     assert logged_field(units, name, "REASON") == [cause]

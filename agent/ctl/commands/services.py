@@ -115,7 +115,7 @@ def _describe_service(details: ServiceDetails) -> Iterator[Line]:
         "status": Message("{}: {} ({}){}", service.status, service.active_state, service.sub_state, since),
         "enabled": service.enabled,
         "main process": service.pid,
-        "ended with": details.exit if service.status == "down" and not details.cause else None,
+        "ended with": details.exit if service.status == "down" else None,
         "cause": details.cause,
         "restarts": f"{service.restarts}, by systemd" if service.restarts else None,
         "not started": _not_started_reason(details),
@@ -129,7 +129,11 @@ def _describe_service(details: ServiceDetails) -> Iterator[Line]:
         "paused": Message.from_steps(details.paused_steps, details.paused or ""),
     }
     yield f"{service.name}: {service.description}"
-    yield from (Labelled(f"  {name:<13} ", Message.of(value)) for name, value in fields.items() if value)
+    for name, value in fields.items():
+        if value:
+            row = Labelled(f"  {name:<13} ", Message.of(value))
+            # The cause repeats the exit status, but programs read this row.
+            yield Variant(row) if name == "ended with" and details.cause else row
     for number, text in enumerate(details.journal):
         label = "" if number else "last lines"
         yield Labelled(f"  {label:<13} ", text)
