@@ -187,3 +187,20 @@ async def test_a_member_whose_shutdown_has_failed_keeps_its_data_and_may_start(
     assert (tmp_path / "etcd").exists()
     units.result = "done"
     await unit.run(settings)
+
+
+@pytest.mark.parametrize("name", ["hidden/etcd", "hidden/unseen", "link"])
+async def test_a_failed_start_says_that_the_sandbox_hides_the_program(tmp_path, units, settings, name):
+    hidden = tmp_path / "hidden"
+    hidden.mkdir()
+    (hidden / "etcd").touch(0o755)
+    (tmp_path / "link").symlink_to(hidden / "etcd")
+    (tmp_path / "etcd.yaml").write_text(settings)
+    units.result = "failed"
+    with pytest.raises(Unavailable, match=f"sandbox of its unit hides {hidden}.* /usr/local/bin/etcd"):
+        await EtcdUnit(DISKS, tmp_path, units, tmp_path / name, [str(hidden)]).run(settings)
+
+
+async def test_a_program_that_a_drop_in_exposes_starts(tmp_path, units, settings):
+    await EtcdUnit(DISKS, tmp_path, units, Path(sys.executable), ["/"]).run(settings)
+    assert units.jobs[-1] is JobType.START

@@ -7,7 +7,7 @@ import contextlib
 import json
 import os
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -29,6 +29,9 @@ log = structlog.get_logger()
 
 _JOB_TIMEOUT = 15.0
 """Seconds for a start or stop. systemd kills an etcd that has not stopped after 5 s."""
+HIDDEN_DIRECTORIES = ("/opt/scyld", "/root", "/boot", "/home", "/run/user", "/tmp", "/var/tmp")
+"""Where the unit cannot see a program, because of InaccessiblePaths=, ProtectHome= and PrivateTmp=."""
+_VISIBLE_BINARY = "/usr/local/bin/etcd"
 
 T = TypeVar("T")
 
@@ -39,11 +42,13 @@ class EtcdUnit:
     The configuration file changes only while the unit is stopped. So it is always that of the running member.
     """
 
-    def __init__(self, disks: Disks, state: Path, units: UnitManager, binary: Path) -> None:
+    def __init__(self, disks: Disks, state: Path, units: UnitManager, binary: Path, hidden: Sequence[str] = ()) -> None:
+        """`hidden` are the directories that the sandbox of the unit hides."""
         self._disks = disks
         self._settings_file = state / SETTINGS_FILE
         self._units = units
         self._binary = binary
+        self._hidden = hidden
         self._lock = asyncio.Lock()
         self._is_shut_down = False
         self._installed = (0, 0), ""
@@ -146,6 +151,7 @@ class EtcdUnit:
         """Raises Unavailable (`no-etcd`), with the commands that install it, if there is no etcd to run."""
         if await self._disks.system.run(os.access, self._binary, os.X_OK):
             return
+        await self._check_not_hidden()
         if await self._disks.system.run(os.path.exists, "/etc/debian_version"):
             todo = Message.of(command("apt-get", "install", "etcd-server").then(systemctl("mask", "--now", "etcd")))
         else:
@@ -153,6 +159,21 @@ class EtcdUnit:
         raise Unavailable(
             Message("cannot start the database: there is no {}. Run: {}", self._binary, todo), code="no-etcd"
         )
+
+    async def _check_not_hidden(self) -> None:
+        """Raise Unavailable if the sandbox hides the program. Only call it after a failure: a drop-in may expose it."""
+        target = Path(await self._disks.system.run(os.path.realpath, self._binary))
+        for directory in self._hidden:
+            if self._binary.is_relative_to(directory) or target.is_relative_to(directory):
+                reason = Message(
+                    "cannot start the database: the sandbox of its unit hides {}. Copy etcd with `{}`, set "
+                    "[etcd] binary = {}, and run `{}`",
+                    directory,
+                    command("install", target, _VISIBLE_BINARY, root=True),
+                    _VISIBLE_BINARY,
+                    ctl("setup", root=True),
+                )
+                raise Unavailable(reason, code="no-etcd")
 
     async def start_problem(self, member: LocalMember) -> Text | None:
         """Return why etcd could not open the ports of this member. None if it could."""
@@ -199,6 +220,8 @@ class EtcdUnit:
         except DependencyFailed as err:
             raise Unavailable(Message("{}: {}: {}", failure, err, look)) from err
         if result != "done":
+            if verb is JobType.START:
+                await self._check_not_hidden()
             raise Unavailable(Message("{}: systemd says {}: {}", failure, result, look))
         if verb is JobType.STOP:
             await prepare_in_thread(

@@ -16,7 +16,7 @@ from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.child import EtcdChild
 from agent.cluster.member.copy import MemberCopy
 from agent.cluster.member.supervisor import MemberSupervisor
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.member.unit import HIDDEN_DIRECTORIES, EtcdUnit
 from agent.cluster.membership.clone_guard import CloneGuard
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.state.ca_files import CaFiles
@@ -57,7 +57,9 @@ async def open_membership(
     if runtime.live.mode.runs_etcd_as_child:
         units = EtcdChild(runtime.disks, state, config.etcd.binary)
         runtime.stack.push_async_callback(units.stop)
-    unit, peer_files = EtcdUnit(runtime.disks, state, units, config.etcd.binary), PeerTlsFiles(state)
+    hidden = () if runtime.live.mode.runs_etcd_as_child else HIDDEN_DIRECTORIES
+    unit = EtcdUnit(runtime.disks, state, units, config.etcd.binary, hidden)
+    peer_files = PeerTlsFiles(state)
     tls = _site_tls(config, membership) if config.etcd.endpoints else HeadsTlsProvider(identity, members, clock.now)
     client = None
     etcd: MemberSupervisor | None = None
