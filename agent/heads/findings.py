@@ -32,6 +32,7 @@ from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.firewall_check import FirewallCheck
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.client import HttpPeerClient
+from agent.peers.head_registry import NO_RECORD_ADVICE
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record_store import RecordStore
@@ -123,6 +124,10 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
         fields = {"heads": lines, "standing": view.quorum_state, "verdict": view.source}
         if self.heads.problem:  # This head was removed. Another finding says so.
             return DoctorCheckResult([], fields, is_complete=False)
+        if self_uid not in heads:
+            detail = "it has no record in the database, so it can neither form nor join a cluster"
+            missing = failed("heads", THIS_HEAD, detail, NO_RECORD_ADVICE, cause="own-record-missing")
+            return DoctorCheckResult([missing], fields, is_complete=False)
         certificates = [
             check_certificate(uid, expires, self.clock.now())
             for uid, expires in self.peers.certificate_ends().items()

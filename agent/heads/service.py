@@ -139,7 +139,8 @@ class HeadService:
             with contextlib.suppress(Unavailable):
                 members = await self._get_etcd_members() if self._get_etcd_members is not None else ()
         heads = self._registry.members.heads
-        if uid not in heads:
+        # A single head may lack its record. That must not block an upgrade, which begins with this check.
+        if uid not in heads and (uid != self.self_uid or self.problem):
             raise NotFound(Message("there is no {} in the cluster", advice.head(uid, "head ")))
         return check_stop(uid, heads, self.observed_view().heads_in_state(HeadState.UP), members)
 

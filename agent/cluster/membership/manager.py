@@ -35,7 +35,7 @@ from agent.cluster.wire import JoinResult, LeaveResult, MigrationResult, Recover
 from agent.database.backups import BackupManager
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.wire import RecordSource
-from agent.peers.head_registry import HeadRegistry
+from agent.peers.head_registry import NO_RECORD_ADVICE, HeadRegistry
 from agent.peers.member_changes import ChangeKind, build_change_entry
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record import Kind, Record
@@ -138,6 +138,7 @@ class MembershipManager:
             return MigrationResult(ETCD, len(await read_all_records(self._store)))
         self._changes.check_idle("form a cluster")
         async with self._backups.exclusive("form a cluster") as claim:
+            await self._checks.check_own_record()
             await self._database.check_etcd_installed()
             backup = await self._backups.write()
             await self._database.pause_writes("this head moves its records to etcd: try again in a few seconds")
@@ -195,8 +196,7 @@ class MembershipManager:
             own = self._registry.own_head_with_site_cas
             if own is None:
                 raise Unavailable(
-                    Message("cannot join: this head has no certificate. To see why: {}", ctl("doctor")),
-                    code="no-record",
+                    Message("cannot join: this head cannot write its record: {}", NO_RECORD_ADVICE), code="no-record"
                 )
             request = make_join_request(own, uid, self._clock.now(), witness=parameters.witness)
             check_same_kind(msgspec.to_builtins(request), cluster.heads.get(info.uid, {}))

@@ -1,4 +1,4 @@
-"""The conditions under which this head may join a cluster, leave it, or continue alone."""
+"""The conditions under which this head may form or join a cluster, leave it, or continue alone."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from agent.cluster.join.refusals import explain_joined, explain_reinstalled, fin
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.state.directories import Membership
 from agent.heads.voters import removal_refusal
-from agent.peers.head_registry import HeadRegistry
-from agent.records.record import OBJECT_KINDS
+from agent.peers.head_registry import NO_RECORD_ADVICE, HeadRegistry
+from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import SQLITE, RecordStore
 
 
@@ -40,6 +40,12 @@ class MembershipChecks(Struct, frozen=True):
     def has_own_objects(self, info: ClusterInfo) -> bool:
         """Return whether this head belongs to that cluster, but has kept its objects in a database of its own."""
         return self.current.engine == SQLITE and info.cluster == self.registry.members.cluster
+
+    async def check_own_record(self) -> None:
+        """Raise Unavailable if this head has no record. In a cluster, such a head counts as removed."""
+        if await self.store.get(Kind.HEAD, self.registry.self_uid) is None:
+            reason = Message("cannot form a cluster: this head has no record: {}", NO_RECORD_ADVICE)
+            raise Unavailable(reason, code="no-record")
 
     async def check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
         """Raise Conflict if this head must not join."""
