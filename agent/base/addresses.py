@@ -90,6 +90,11 @@ def is_port_taken(address: str, port: int) -> bool:
     return False
 
 
+def has_listener(port: int) -> bool:
+    """Return whether any program listens at this TCP port, at any address. Blocks."""
+    return any(row[3] == _TCP_LISTEN for row in _tcp_sockets(port))
+
+
 def accepted_connections(address: str, port: int) -> set[int]:
     """Return the inodes of the open connections that a program has accepted at this address and port. Blocks.
 

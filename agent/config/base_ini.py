@@ -1,4 +1,4 @@
-"""Reads the platform's base.ini as PasteDeploy does. The file has secrets, so no message quotes other keys."""
+"""Reads the platform's base.ini as PasteDeploy does. The file has secrets, so no message quotes other values."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from agent.base.forms import FormError
 from agent.config.ini import clean_value, split_lines
+from agent.config.values import DOTTED_KEY
 
 _NO_SECTION = "(no section)"
 _APP = re.compile(r"(?:app|application|composite?|pipeline|filter-app)(?::\s*(.*?)\s*)?")
@@ -60,6 +61,13 @@ class BaseIni:
     def get(self, key: str) -> str:
         """Return the value that the platform's application gets, or an empty text. Raises FormError."""
         return self._get(self._parser, key, self._parser.sections())
+
+    def items(self) -> Iterator[tuple[str, str]]:
+        """Yield each key that the configuration can name, with the result of `get` unless that fails."""
+        names = {key.removeprefix("get ") for name in self._parser.sections() for key in self._parser.options(name)}
+        for key in names - {"here", "__file__"}:
+            with contextlib.suppress(ValueError):
+                yield DOTTED_KEY.parse(key), self.get(key)
 
     def in_any_line(self, key: str) -> list[str]:
         """Return the value of each line that begins with the key, whatever its section and its indentation."""

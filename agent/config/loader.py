@@ -68,7 +68,7 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     config = _build_config(given)
     origins = {f"{section}.{name}": where for section in given for name, (where, _) in given[section].items() if name}
     head, files = config.head, config.files
-    base, exists, origin = _read_base_ini(config, env)
+    base, exists, origin = read_base_ini(config, env)
     stores, doubt = _platform_stores(base, head.base_ini_storage_key, origin) if exists else ([], "")
     if not head.uid:
         uid = _base_uid(base, config, origin) if base else None
@@ -368,7 +368,7 @@ def read_text(path: Path) -> str:
         raise ConfigError(f"{path}: cannot be read: {why}", is_denied=isinstance(err, PermissionError)) from None
 
 
-def _read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:
+def read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:
     """Return base.ini if it can be read, whether it exists, and its path for messages."""
     path = config.head.base_ini
     credential = Path(env["CREDENTIALS_DIRECTORY"]) / "base.ini" if "CREDENTIALS_DIRECTORY" in env else None

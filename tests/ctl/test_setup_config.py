@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.config import load
 from agent.ctl.commands.config import replace_file
 from agent.ctl.commands.setup import _edit_config
 from agent.ctl.result import CliError
@@ -52,3 +53,52 @@ def test_a_replaced_file_keeps_its_owner(tmp_path: Path) -> None:
     os.chown(path, 1234, 5678)
     replace_file(path, "new")
     assert (path.stat().st_uid, path.stat().st_gid) == (1234, 5678)
+
+
+SECRET = "5ec2e7" * 5 + "00"
+OTHER_KEYS = (
+    f"[app:main]\nserver.uid = {TWO}\nlocal_files.path = /srv/theirs\nauth.secret = {SECRET}\nlog = /var/log/x\n"
+)
+
+
+class Keyboard(io.StringIO):
+    def isatty(self):
+        return True
+
+
+def edit_beside(directory, base_ini, **options):
+    """Return the configuration of a new head beside this base.ini."""
+    (directory / "base.ini").write_text(base_ini)
+    unset = dict.fromkeys(("yes", "uid", "store", "boot", "services", "platform_url"))
+    path = directory / "head-agent.ini"
+    return load(path, {}, _edit_config(Namespace(**unset | options), path, f"[head]\nbase_ini = {directory}/base.ini"))
+
+
+@pytest.mark.parametrize(("stdin", "yes"), [(io.StringIO, False), (Keyboard, True)])
+def test_a_script_is_warned_of_other_keys_and_sees_no_value(tmp_path, monkeypatch, capsys, stdin, yes):
+    monkeypatch.setattr("sys.stdin", stdin("server.uid\n"))
+    config = edit_beside(tmp_path, OTHER_KEYS, yes=yes)
+    said = capsys.readouterr().err
+    assert config.head.uid != TWO
+    for words in ("no head.uid", "no storage.path", ": server.uid\n", ": local_files.path\n", "base_ini_uid_key"):
+        assert words in said
+    assert not [value for value in (TWO, SECRET, "/srv/theirs", "/var/log/x") if value in said]
+
+
+@pytest.mark.parametrize("typed", ["server.uid\nlocal_files.path\n", f"{TWO}\n/srv/theirs\n"])
+def test_a_terminal_is_asked_for_the_keys_or_their_values(tmp_path, monkeypatch, typed):
+    monkeypatch.setattr("sys.stdin", Keyboard(typed))
+    config = edit_beside(tmp_path, OTHER_KEYS)
+    assert (config.head.uid, config.files.root, config.store_from_platform) == (TWO, Path("/srv/theirs"), True)
+
+
+def test_a_key_without_a_uid_is_refused_without_its_value(tmp_path, monkeypatch):
+    monkeypatch.setattr("sys.stdin", Keyboard("log\n"))
+    with pytest.raises(CliError, match=r"^cannot use 'log'[^/]*$"):
+        edit_beside(tmp_path, OTHER_KEYS)
+
+
+def test_known_values_cause_no_warning(tmp_path, capsys):
+    edit_beside(tmp_path, OTHER_KEYS, uid=ONE, store="/srv/ours")
+    edit_beside(tmp_path, f"{OTHER_KEYS}head.uid = {ONE}\nstorage.path = /srv/theirs\n")
+    assert capsys.readouterr().err == ""

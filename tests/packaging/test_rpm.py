@@ -77,6 +77,8 @@ def test_the_rpm_from_its_installation_to_its_removal(
     head.systemctl("start", SERVICE)
     head.write(CONFIG, SETTINGS)
     head.run("cw-headctl", "setup", "--yes")
+    configured = head.path(CONFIG).read_text()
+    assert configured == f"{SETTINGS}\n[etcd]\nclient_port = 22391\n"
     assert answering(head) == __version__
     check_the_libraries_are_those_of_rhel(head)
 
@@ -91,7 +93,7 @@ def test_the_rpm_from_its_installation_to_its_removal(
     assert "scriptlet failed" not in rpm(head, "--reinstall", file).stderr
     assert head.show(UNIT, "MainPID") not in (before, "0")
     assert (active(head), enabled(head)) == (["active"] * 2, ["enabled"] * 2)
-    assert head.path(CONFIG).read_text() == SETTINGS
+    assert head.path(CONFIG).read_text() == configured
     cluster.settled()
     check_the_ten_endpoints(cluster, debian, head)
 

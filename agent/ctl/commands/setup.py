@@ -22,9 +22,9 @@ from agent.config.sections import keys
 from agent.config.template import template
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor
-from agent.ctl.display.output import confirm, eprint
+from agent.ctl.display.output import confirm, eprint, prompt
 from agent.ctl.findings import format_findings, read_findings, summarize
-from agent.ctl.host import pip_checks, pip_files, pip_setup
+from agent.ctl.host import host_settings, pip_checks, pip_files, pip_setup, platform_keys
 from agent.ctl.host.applied_config import format_warnings, load_config
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
@@ -45,7 +45,7 @@ _OPTION_KEYS = {
 _QUESTIONS = {
     "store": "Directory for images, kernels and ISOs",
     "services": "Services to supervise, with * for any text",
-    "platform_url": "URL of the platform's REST API, such as https://head1/api/v1. Without it, no file is unused",
+    "platform_url": "URL of the platform's REST API, such as http://localhost/api/v1. Without it, no file is unused",
 }
 
 
@@ -86,12 +86,16 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     path = Path(arguments.config)
     before = _read_config_text(path)
     text = _edit_config(arguments, path, before)
+    chosen = host_settings.choose_settings(_parse_config(path, text))
+    for setting in chosen:
+        text = set_key(text, setting.section, setting.key, setting.value)
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
         pip_setup.create_accounts()
     if not file_presence.exists(path) or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
+        done += [f"Set [{section}] {key} = {value}: {reason}" for section, key, value, reason in chosen]
     config = load_config(path)
     warnings = format_warnings(config)
     written = config_command.write_files(config)
@@ -158,6 +162,8 @@ def _remove(arguments: Namespace) -> CommandResult:
 def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     """Return the configuration with the given values. Ask for missing ones, and before a value is replaced."""
     before, given = text, {option: getattr(arguments, option) for option in _OPTION_KEYS}
+    can_ask = sys.stdin.isatty() and not arguments.yes
+    text = _resolve_platform_keys(arguments, path, text, can_ask=can_ask)
     try:
         config, unknown = _parse_config(path, text), []
     except UidMissing:
@@ -165,9 +171,9 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
         config, unknown = _parse_config(path, _set_option(text, "uid", given["uid"])), ["store", "services"]
     if config.needs_platform_url and not given["store"]:
         unknown.append("platform_url")
-    if sys.stdin.isatty() and not arguments.yes:
+    if can_ask:
         for option in unknown:
-            given[option] = given[option] or _prompt(_QUESTIONS[option], _configured_value(config, option))
+            given[option] = given[option] or prompt(_QUESTIONS[option], _configured_value(config, option))
     uid = config.head.uid
     if given["uid"] not in (None, uid):
         raise CliError(f"cannot set the uid {given['uid']}: this head is {uid}, and a head keeps its uid")
@@ -181,6 +187,19 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     if removed:
         lines = [f"In {path}:", *removed, *(f"+ {line}" for line in new if line not in old)]
         confirm(arguments, "replace these values", CommandResult(None, lines=lines))
+    return text
+
+
+def _resolve_platform_keys(arguments: Namespace, path: Path, text: str, *, can_ask: bool) -> str:
+    """Warn of each value that only base.ini could give, and does not. Return the configuration with the answers."""
+    try:
+        config = _parse_config(path, text)
+    except UidMissing:
+        config = _parse_config(path, _set_option(text, "uid", uuid4().hex))  # Only to read the other keys.
+        if not (arguments.uid or saved_uid(StateConfig().directory)):
+            text = platform_keys.resolve_missing(platform_keys.UID, config, text, can_ask=can_ask)
+    if not arguments.store and "files.root" not in config.origins:
+        text = platform_keys.resolve_missing(platform_keys.STORE, config, text, can_ask=can_ask)
     return text
 
 
@@ -213,12 +232,6 @@ def _configured_value(config: Config, option: str) -> str:
     section, key = _OPTION_KEYS[option]
     text: str = keys(section)[key].metadata["kind"].format(getattr(getattr(config, section), key))
     return text
-
-
-def _prompt(question: str, default: str) -> str | None:
-    """Ask a question. Return None for the default."""
-    print(f"{question} [{default}]: ", end="", file=sys.stderr, flush=True)
-    return sys.stdin.readline().strip() or None
 
 
 def _run_command(*command: str) -> bool:

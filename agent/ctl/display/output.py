@@ -115,6 +115,12 @@ def discard_output(stream: TextIO) -> None:
     os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
 
 
+def prompt(question: str, default: str) -> str | None:
+    """Ask a question. Return None for the default."""
+    print(f"{question} [{default}]: ", end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip() or None
+
+
 def confirm(arguments: Namespace, action: Text, plan: CommandResult, word: str = "") -> None:
     """Show a plan on standard error and ask for agreement. --yes agrees.
 

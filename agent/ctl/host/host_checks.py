@@ -46,7 +46,7 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
             findings.append(host_findings.missing_mount(mount))
         else:
             findings += host_findings.check_configuration(None, _pending_config_changes(config_path), config_path)
-        findings += host_findings.check_ssh_key(_ssh_key_problem(config.auth.ssh_key), str(config.auth.ssh_key))
+        findings += host_findings.check_ssh_key(ssh_key_problem(config.auth.ssh_key), str(config.auth.ssh_key))
     return findings + host_findings.check_clock_sync(synchronized=_clock_is_synchronized())
 
 
@@ -143,7 +143,7 @@ def _socket_permissions(path: str) -> tuple[int, str] | None:
         return status.st_mode & 0o777, str(status.st_gid)
 
 
-def _ssh_key_problem(path: Path) -> str | None:
+def ssh_key_problem(path: Path) -> str | None:
     """Return why the key cannot be used. Only root can know this."""
     try:
         text = path.read_bytes()

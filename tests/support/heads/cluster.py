@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import http.client
 import json
+import re
 import signal
 import ssl
 from collections.abc import Callable, Iterable, Sequence
@@ -13,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from tests.support.heads.head import UNIT, Done, Head, wait_for
+from tests.support.heads.head import CONFIG, UNIT, Done, Head, wait_for
 from tests.support.heads.run import Heads
 
 PORT, ETCD_PORT = 52390, 52391
@@ -157,9 +158,20 @@ def stop_with_etcd(head: Head) -> None:
 def ask_etcd(head: Head, path: str) -> dict[str, Any]:
     """Send a request to the etcd member of a head. Returns an empty dictionary if no member answers."""
     tls = ["--cacert", f"{STATE}/ca.pem", "--cert", f"{STATE}/head.pem"]
-    url = f"https://{head.address}:{ETCD_PORT}/v3/{path}"
-    output = head.run("curl", "-s", "--max-time", "1", *tls, "-d", "{}", url, check=False).stdout if head.is_on else ""
+    if not head.is_on:
+        return {}
+    url = f"https://{head.address}:{_client_port(head)}/v3/{path}"
+    output = head.run("curl", "-s", "--max-time", "1", *tls, "-d", "{}", url, check=False).stdout
     return dict(json.loads(output)) if output else {}
+
+
+def _client_port(head: Head) -> int:
+    """Return the client port of a head's etcd. Beside the platform, `setup` does not keep the default."""
+    try:
+        found = re.search(r"(?m)^client_port = (\d+)", head.path(CONFIG).read_text())
+    except OSError:
+        return ETCD_PORT
+    return int(found[1]) if found else ETCD_PORT
 
 
 def wait_for_etcd(head: Head, path: str) -> dict[str, Any]:
