@@ -299,7 +299,7 @@ class Month:
         for head in self.all:
             scrape = f"curl -sS --fail {credentials} https://{head.name}:52390/api/v1/metrics | grep build_info"
             assert __version__ in she.runs(scrape, one)
-        for words in ("mkdir -p", "cp /usr/share", "systemd-journald"):
+        for words in ("mkdir -p", "cp /usr/share", "systemd-journald", "--flush"):
             she.types(words)
 
     def troubleshoot(self, page: Page) -> None:

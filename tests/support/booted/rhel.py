@@ -26,7 +26,8 @@ esac
 _MAKE = """
 mount --bind "$0/os-release" /etc/os-release
 mount --bind "$0/bin/python3" /usr/bin/python3
-make rpm
+mount --mkdir -t tmpfs -o noexec none "$0/noexec"
+TMPDIR="$0/noexec" make rpm
 make install "DESTDIR=$0/installed"
 """
 
