@@ -93,6 +93,13 @@ def test_the_agent_allows_restart_and_reload() -> None:
     assert request.includes_agent
 
 
+@pytest.mark.parametrize("file_state", ["disabled", "enabled-runtime", "masked", ""])
+def test_enable_is_refused_if_it_would_change_the_unit_of_the_agent(file_state):
+    body = {"status": "enable", "services": [OWN_UNIT]}
+    with pytest.raises(InvalidValue, match="not enable"):
+        parse_request(body, NAMES, lambda name: Unit(name, file_state=file_state))
+
+
 def test_a_pattern_leaves_out_the_units_of_the_agent() -> None:
     etcd = "clusterware-head-agent-etcd.service"
     request = parse_request({"status": "stop", "services": ["clusterware-*", "*-a"]}, NAMES | {etcd: etcd})

@@ -187,7 +187,16 @@ def test_the_agent_restarts_itself_on_request(head: Head) -> None:
     assert head.api("GET", "/healthz").status == 200
 
 
-@pytest.mark.parametrize("word", ["stop", "disable", "enable"])
+def test_the_own_units_can_be_enabled_only_if_that_changes_nothing(head):
+    assert act(head, "enable,start", "clusterware-head-agent", "clusterware-head-agent-etcd").status == 200
+    head.systemctl("disable", UNIT)
+    try:
+        assert act(head, "enable", "clusterware-head-agent").status == 422
+    finally:
+        head.systemctl("enable", UNIT)
+
+
+@pytest.mark.parametrize("word", ["stop", "disable"])
 def test_the_agent_refuses_other_actions_on_itself(head: Head, word: str) -> None:
     assert act(head, word, "clusterware-head-agent").status in (409, 422)
     assert head.systemctl("is-active", UNIT) == "active"

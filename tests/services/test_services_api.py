@@ -336,6 +336,27 @@ async def test_all_listed_services_can_be_started(setting: Setting) -> None:
     assert setting.systemd.calls.count("StartUnit") == len(names) - 1
 
 
+async def test_all_listed_services_can_be_enabled_and_started(setting):
+    etcd = f"{AGENT}-etcd"
+    setting.systemd.install(f"{AGENT}.service", Spec(), state="enabled")
+    setting.systemd.install(f"{etcd}.service", Spec(install=False))
+    setting.systemd.reload()
+    await setting.shows(AGENT, enabled="enabled")
+    await setting.shows(etcd, enabled="static")
+    setting.faults.append("only a job of the agent's unit reads the configuration")
+
+    status, body = await setting.act("enable", AGENT, etcd)
+    assert (status, [one["changed"] for one in body["data"]]) == (200, [False, False])
+    await setting.settled()
+    assert "StartUnit" not in setting.systemd.calls
+
+    names = list(await setting.table())
+    status, body = await setting.act("enable,start", *names)
+    assert (status, results(body)) == (200, {name: [("enable", "done"), ("start", "done")] for name in names})
+    assert (await setting.act("disable", AGENT))[0] == 422
+    assert results((await setting.act("disable", etcd))[1]) == {etcd: [("disable", "unsupported")]}
+
+
 async def test_the_agent_answers_before_it_restarts_itself(setting: Setting) -> None:
     status, body = await setting.act("restart", AGENT)
     assert (status, results(body)) == (200, {AGENT: [("restart", "done")]})

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from agent.base.advice import Message, Text
 from agent.services.actions import messages
+from agent.services.actions.request import is_enabled_own_unit
 from agent.services.state.advice import systemctl
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -37,6 +38,8 @@ class UnitFileActions:
         """Enable or disable a unit. Returns the result and its explanation. Raises AgentError."""
         await self._manager.wait_until_current()  # `systemctl daemon-reload` is often the previous command.
         known = self._find(unit)  # None for an instance that does not run
+        if action is ServiceAction.ENABLE and is_enabled_own_unit(known):
+            return ActionStatus.DONE, ""
         if known is not None and known.is_init_script:
             should_be_wanted = action is ServiceAction.ENABLE
             if known.is_wanted == should_be_wanted:

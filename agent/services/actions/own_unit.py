@@ -11,6 +11,7 @@ from agent.base.disks import Disks
 from agent.base.errors import Conflict
 from agent.base.service_names import short_name
 from agent.config import ConfigError
+from agent.services.actions.request import OWN_JOBS
 from agent.services.state.unit_status import OWN_UNIT
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 
@@ -35,7 +36,7 @@ async def require_valid_config(disks: Disks, check_config: Callable[[], object])
 
 def predict_result(action: ServiceAction, *, others_succeeded: bool) -> ActionResult:
     """Return the result of an action on the agent's own unit, before the action runs."""
-    if action is ServiceAction.START:
+    if action not in OWN_JOBS:
         return ActionResult(action, ActionStatus.DONE, None, 0.0)
     if others_succeeded:
         return ActionResult(action, ActionStatus.DONE, "it starts after this answer", 0.0, changed=True)

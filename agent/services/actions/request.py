@@ -24,6 +24,9 @@ _MAX_ACTIONS = 100
 
 OWN_ACTIONS = frozenset({ServiceAction.START, ServiceAction.RESTART, ServiceAction.RELOAD})
 """The actions that are allowed on the agent's own unit. After others, no agent would be there to undo them."""
+OWN_JOBS = frozenset({ServiceAction.RESTART, ServiceAction.RELOAD})
+"""The actions that change the agent's own unit. It already runs, and `enable` is accepted only if it has no effect."""
+_OWN_UNITS = (OWN_UNIT, ETCD_UNIT)
 
 
 class ActionRequest(Struct, frozen=True):
@@ -41,10 +44,10 @@ class ActionRequest(Struct, frozen=True):
 
     @property
     def own_jobs(self) -> tuple[ServiceAction, ...]:
-        """The actions to run on the agent's own unit. A start needs no job: the agent runs."""
+        """The actions to run on the agent's own unit."""
         if not self.includes_agent:
             return ()
-        return tuple(action for action in self.actions if action is not ServiceAction.START)
+        return tuple(action for action in self.actions if action in OWN_JOBS)
 
 
 def parse_request(
@@ -60,7 +63,10 @@ def parse_request(
     ]
     actions = _parse_actions(body.get("status"), errors)
     is_named = select_units(body.get("services"), names, errors)
-    refused = [action for action in actions if action not in OWN_ACTIONS]
+    allowed = OWN_ACTIONS
+    if is_enabled_own_unit(find(OWN_UNIT)):
+        allowed |= {ServiceAction.ENABLE}
+    refused = [action for action in actions if action not in allowed]
     if refused and is_named.get(OWN_UNIT):
         refusal = f"{short_name(OWN_UNIT)} allows only start, restart and reload, not {refused[0]}"
         errors.append(FieldError("status", refusal))
@@ -74,9 +80,14 @@ def parse_request(
     return ActionRequest(tuple(actions), selected, left_out)
 
 
+def is_enabled_own_unit(unit: Unit | None) -> bool:
+    """Return whether a unit is the agent's, and `enable` has nothing to do. polkit forbids changing its links."""
+    return unit is not None and unit.name in _OWN_UNITS and unit.file_state in ("enabled", "static")
+
+
 def _reason_to_leave_out(unit: Unit, actions: Sequence[ServiceAction]) -> str | None:
     """Why a pattern does not select a unit that it matches."""
-    if unit.name in (OWN_UNIT, ETCD_UNIT):
+    if unit.name in _OWN_UNITS:
         return "a pattern leaves out the agent's own units"
     jobs = (action for action in actions if action not in (ServiceAction.ENABLE, ServiceAction.DISABLE))
     first_job = next(jobs, None)  # Only the first job meets the unit in its present state.
