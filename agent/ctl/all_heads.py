@@ -14,7 +14,7 @@ from typing import Any
 from agent.base.advice import Message, head
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.json_output import describe_failure
-from agent.ctl.display.output import confirm, eprint, eprint_result, format_count, print_error
+from agent.ctl.display.output import confirm, eprint, eprint_result, format_count, print_error, sort_heads
 from agent.ctl.head_lookup import head_label
 from agent.ctl.parallel import run_in_parallel
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
@@ -56,7 +56,7 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Ru
             agent = _with_new_question(agent)  # The operator may have taken hours to confirm.
             # Each head plans again, because the heads before it may have changed the database or a shared store.
             results |= {uid: run(uid, shown_plan=plan) for uid, plan in plans.items()}
-    return merge_results(results, labels)
+    return merge_results({uid: results[uid] for uid in sort_heads(arguments, results)}, labels)
 
 
 def _with_new_question(agent: AgentEndpoint) -> AgentEndpoint:
@@ -78,8 +78,9 @@ def _confirm_plans(
     """Show the plans as one and ask, if one of them needs consent. Raises CliError if the answer is no."""
     if not any(plan.to_confirm for plan in plans.values()):
         return
-    merged = merge_results(plans, labels)
-    merged.lines = [*merged.lines, *(Message("{} has no plan, and is left out.", head(uid)) for uid in failed)]
+    merged = merge_results({uid: plans[uid] for uid in sort_heads(arguments, plans)}, labels)
+    left_out = [Message("{} has no plan, and is left out.", head(uid)) for uid in sort_heads(arguments, failed)]
+    merged.lines = [*merged.lines, *left_out]
     if sys.stdin.isatty():
         confirm(arguments, f"run `{arguments.command}` on all heads", merged)
     else:  # Without --yes, only the heads fail that need consent.

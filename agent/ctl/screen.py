@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -136,6 +137,12 @@ def format_span(seconds: float) -> str:
         if seconds >= 2 * size:
             return f"{seconds // size:.0f} {unit}"
     return f"{seconds:.0f} s"
+
+
+def natural_key(name: str) -> list[str | int]:
+    """Return the sort key of a name for people: head2 comes before head10, in any letter case."""
+    pieces = re.split(r"([0-9]+)", name.lower())
+    return [int(piece) if index % 2 else piece for index, piece in enumerate(pieces)]
 
 
 def sanitize(text: str) -> str:

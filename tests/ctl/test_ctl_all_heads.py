@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -180,3 +181,16 @@ def test_a_head_is_not_cleaned_of_what_the_head_before_it_has_removed(tmp_path: 
         session.type("y\n")
         assert session.wait() == 0
     assert changed_heads(agent, "POST /database/clean") == [None]
+
+
+@pytest.mark.parametrize("words", ["heads", "--all-heads files rm --dry-run", "--all-heads files rm --yes"])
+def test_a_terminal_sorts_the_heads_by_name_and_a_pipe_by_uid(tmp_path, words):
+    names = dict(zip(sorted(THREE_HEADS), ["rack10", "rack1", "rack2"], strict=True))
+    heads = {uid: THREE_HEADS[uid] | {"description": name} for uid, name in names.items()}
+    answers = with_unused({None: ["a.iso"], TWO: ["b.iso"], THREE: ["c.iso"]}) | {"GET /heads": heads_answer(heads)}
+    with scripted(tmp_path, answers) as agent:
+        piped = ctl(agent.socket, *words.split()).stdout
+        with at_terminal(agent.socket, *words.split()) as session:
+            session.wait()
+    assert list(dict.fromkeys(re.findall(r"rack\d+", session.output))) == ["rack1", "rack2", "rack10"]
+    assert list(dict.fromkeys(re.findall(r"rack\d+", piped))) == ["rack10", "rack1", "rack2"]

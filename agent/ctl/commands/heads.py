@@ -13,13 +13,13 @@ from agent.base.advice import Message, Part, Text, ctl, head, moment
 from agent.base.head_names import name_heads
 from agent.ctl.agent_client import ApiResponse, decode, get_cluster_info, request, wait_for_restart
 from agent.ctl.confirmed_plan import accepts_plan
-from agent.ctl.display.output import check_plan_not_grown, confirm, format_count, is_for_screen
+from agent.ctl.display.output import check_plan_not_grown, confirm, format_count, is_for_screen, sort_heads
 from agent.ctl.head_lookup import find_head, find_roles, with_witnesses
 from agent.ctl.images.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.recovery import describe_recovery, describe_source
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.screen import Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, age
+from agent.ctl.screen import Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, age, natural_key
 from agent.doctor.wire import SHOW_REPORT
 from agent.heads.wire import (
     BEGIN_MAINTENANCE,
@@ -147,7 +147,7 @@ def list_down(arguments: Namespace) -> CommandResult:
     if meta["standing"] == "minority":
         lines.append(_NO_MAJORITY)
     if unknown:
-        lines.append(Message("Unknown: {}.", Message.join(", ", map(head, unknown))))
+        lines.append(Message("Unknown: {}.", Message.join(", ", map(head, sort_heads(arguments, unknown)))))
     if reply.stale_seconds is not None:
         lines.append("The database has no quorum: this is only this head's view, and no head can be removed.")
     elif reply.raw_data:
@@ -158,7 +158,7 @@ def list_down(arguments: Namespace) -> CommandResult:
         [(one.uid, one.down_since, one.last_seen, one.description) for one in down],
         lines,
         degraded_if(reply.raw_data or unknown or reply.stale_seconds is not None),
-        screen=_down_table(down),
+        screen=_down_table(arguments, down),
     )
 
 
@@ -270,7 +270,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         rows = [(one.uid, one.last_seen, one.description) for one in down]
         columns = ("uid", "last seen", "description")
         data = {"removed": reply.raw_data, "kept": kept} | as_field(sole_files)
-        plan = CommandResult(data, columns, rows, lines, screen=_down_table(down))
+        plan = CommandResult(data, columns, rows, lines, screen=_down_table(arguments, down))
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
@@ -336,7 +336,7 @@ def _rank(state: str) -> int:
 def _head_table(arguments: Namespace, reply: ApiResponse[dict[str, HeadSummary], HeadsMeta]) -> Table:
     heads = decode(with_witnesses(reply.envelope), dict[str, HeadSummary])
     names, roles, rows = name_heads(with_witnesses(reply.envelope)), _ask_roles(arguments, heads), []
-    for uid, one in sorted(heads.items(), key=lambda item: (_rank(item[1].state), names[item[0]])):
+    for uid, one in sorted(heads.items(), key=lambda item: (_rank(item[1].state), natural_key(names[item[0]]))):
         role = roles.get(uid)
         if uid not in reply.raw_data:
             role = "witness, leader" if role == "leader" else "witness"
@@ -371,7 +371,8 @@ def _count_listeners(ages: dict[str, float], reply: ApiResponse[dict[str, HeadSu
     return f"{sum(seconds < timeout for seconds in ages.values())} of {others}"
 
 
-def _down_table(heads: list[DownHead]) -> Table:
+def _down_table(arguments: Namespace, heads: list[DownHead]) -> Table:
+    heads = sort_heads(arguments, heads, lambda one: one.uid)
     rows = [(one.uid, age(one.down_since), age(one.last_seen), one.uid) for one in heads]
     return Table(("head", "down for", "last seen", Extra("uid")), rows)
 

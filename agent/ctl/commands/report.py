@@ -15,6 +15,7 @@ from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import DOCTOR_TIMEOUT, AgentEndpoint, request
 from agent.ctl.commands.doctor import run_doctor
+from agent.ctl.display.output import sort_heads
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import in_pipe
@@ -53,6 +54,7 @@ def write_report(arguments: Namespace) -> CommandResult:
         todo = Message("Name another file, such as: {}", ctl("report", "/run/report.tar.gz", root=True))
         raise CliError(Message("cannot write {}: {}. {}", path, err.strerror, todo)) from None
     data = {"file": path, "bytes": size, "heads": {head: {"files": files, "missing": why} for head, files, why in rows}}
+    rows = sort_heads(arguments, rows, lambda row: row[0])
     lines = [
         f"Wrote {path}, {format_bytes(size)}.",
         "Tokens, keys and passwords are masked. Review the files before you send them.",

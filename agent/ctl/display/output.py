@@ -7,17 +7,19 @@ import os
 import sys
 import time
 from argparse import Namespace
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TextIO
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, TextIO, TypeVar
 
 from agent.base.advice import CTL, Message, Text
 from agent.base.formatting import join_some
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.screen import Line, Table, in_pipe, sanitize, title
+from agent.ctl.screen import Line, Table, in_pipe, natural_key, sanitize, title
 from agent.log.facts import mask_message
 
 if TYPE_CHECKING:
     from agent.ctl.display.terminal import Terminal
+
+T = TypeVar("T")
 
 _name_head: Callable[[str], str] = str
 
@@ -77,6 +79,13 @@ def open_terminal(stream: TextIO) -> Terminal | None:
 def is_for_screen(arguments: Namespace) -> bool:
     """Return whether the result goes to a terminal, so that requests for its `screen` are of use."""
     return sys.stdout.isatty() and not arguments.json
+
+
+def sort_heads(arguments: Namespace, items: Iterable[T], uid_of: Callable[[T], str] = str) -> list[T]:
+    """Sort items by the names of their heads, for a terminal. A pipe and --json keep the given order."""
+    if not is_for_screen(arguments):
+        return list(items)
+    return sorted(items, key=lambda item: natural_key(_name_head(uid_of(item))))
 
 
 def can_redraw(stream: TextIO) -> bool:
