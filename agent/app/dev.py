@@ -122,7 +122,12 @@ def find_systemd() -> tuple[SystemdAccess, str | None]:
 def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> str:
     """Return what this agent has, and commands to try."""
     sample, ca = (shlex.quote(str(path)) for path in (config.files.root / "old.iso", _ca_path(config)))
-    token, heads = "cw-headctl token --lifespan 1h --permissions HeadsRead", f"{config.api.url}/api/v1/heads"
+    token = "cw-headctl token --lifespan 1h --permissions HeadsRead"
+    curl = f"curl -sw '\\n' --cacert {ca}"
+    requests = [
+        f"{curl} {config.api.url}/api/v1/head/peerurl",
+        f'{curl} -H "Authorization: Bearer $({token})" {config.api.url}/api/v1/heads/down',
+    ]
     commands = [
         *_path_command(),
         f"export CW_HEADCTL_SOCKET={shlex.quote(str(config.api.socket))}",
@@ -133,7 +138,7 @@ def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> st
         "cw-headctl files rm --yes --force old.iso",
         "cw-headctl files restore old.iso",
         "cw-headctl database backup",
-        *([f'curl -s --cacert {ca} -H "Authorization: Bearer $({token})" {heads}'] if shutil.which("curl") else []),
+        *(requests if shutil.which("curl") else []),
     ]
     end = "removes the directory" if is_temporary else "keeps the directory"
     return "\n".join(

@@ -37,7 +37,9 @@ def test_each_printed_command_works(agent):
     assert "Everything is well." in output
     assert "Could not ask" not in output
     assert "unreferenced" in output
-    assert json.loads(output.splitlines()[-1])["success"]
+    peer, down = map(json.loads, output.splitlines()[-2:])
+    assert peer["data"]["peer_url"] == agent.fact("API")
+    assert (down["success"], down["data"]) == (True, [])
     assert Path(agent.fact("directory"), "store/old.iso").read_text() == "example\n"
 
 

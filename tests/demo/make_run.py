@@ -94,6 +94,8 @@ def try_make_demo(wrap: Callable[..., Sequence[str]] = lambda *argv: argv) -> st
     done = subprocess.run(argv, env=_environment(), input="", capture_output=True, text=True, check=False, timeout=900)
     assert done.returncode == 0, done.stdout + done.stderr
     assert len(set(re.findall(r"^\d+\. (\w+ \S+):", done.stdout, re.MULTILINE))) == 10, done.stdout
+    successes = len(re.findall(r'^{"success": true', done.stdout, re.MULTILINE))
+    assert ("All 10 answers are right" if successes == 10 else f"{successes} of 10 requests succeeded") in done.stdout
     assert_no_traces(done.stdout)
     return done.stdout
 

@@ -26,6 +26,8 @@ class Story:
 
     site: Site
     count: int = 0
+    errors: int = 0
+    """The requests that this machine can only answer with an error."""
 
     def tell(self) -> None:
         """Send all requests, and name what this machine cannot show. Raises RuntimeError, TimeoutError."""
@@ -39,7 +41,10 @@ class Story:
         self._remove_unused_files()
         self._evict_dead_head()
         self._leave()
-        print(bold(f"\nAll {self.count} answers are right."))
+        if self.errors:
+            print(bold(f"\n{self.count - self.errors} of {self.count} requests succeeded, with the right answers."))
+        else:
+            print(bold(f"\nAll {self.count} answers are right."))
         if self.site.service is None:
             print(f"This machine cannot show services: {NO_SERVICES}.")
         if not self.site.is_cluster:
@@ -55,7 +60,7 @@ class Story:
         service = self.site.service
         body = {"status": "restart", "services": [service or "clusterware-dns"]}
         if service is None:
-            listed = self._send("The services", "GET", "/head/services", statuses=(200, 503))
+            listed = self._send("This machine has no services to list", "GET", "/head/services", statuses=(200, 503))
             _expect("the list of services", listed.get("data", []), [])
             self._send("The restart of a service is refused", "POST", "/head/services", body, statuses=(422, 503))
             return
@@ -121,6 +126,8 @@ class Story:
             time.sleep(2)
         if int(status) not in statuses:
             raise WrongAnswer(f"wrong answer: the HTTP status is {status}, not {statuses[0]}")
+        if not answer["success"]:
+            self.errors += 1
         return answer
 
     def _show_command(self, command: str) -> None:
