@@ -62,6 +62,8 @@ def assert_complete(environment: Path) -> None:
     for installed, source, pattern in ((package, "agent", "**/*.py"), (package / "data/systemd", "systemd", "*")):
         expected = {path.relative_to(wheels.CHECKOUT / source) for path in (wheels.CHECKOUT / source).glob(pattern)}
         assert {path.relative_to(installed) for path in installed.glob(pattern)} == expected
+    for name in ("prometheus/alerts.yml", "prometheus/scrape.yml", "grafana/clusterware-heads.json"):
+        assert (package / "data" / name).read_bytes() == (wheels.CHECKOUT / "packaging" / name).read_bytes()
     assert not (package.parent / "bundled.py").exists()
 
 
