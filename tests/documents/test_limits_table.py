@@ -124,7 +124,7 @@ LIMITS = {
     "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
     "paths that `status` follows from the boot configurations": unscanned.MAX_UNSCANNED_PATHS,
     "files in a directory tree whose texts are all read": scope.MAX_SMALL_TREE,
-    "all text files that only small trees lead to, each of up to 1 MiB": (
+    "all text files reached only through small trees, each of up to 1 MiB": (
         text_reader.MAX_SMALL_TREES_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
@@ -134,7 +134,7 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
-    "all text files above 1 MiB, and those that only a guess or `[files] keep` leads to": (
+    "all text files above 1 MiB, and those reached only through guesses or `[files] keep`": (
         text_reader.MAX_TOTAL_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
