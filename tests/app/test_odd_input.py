@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import DependencyFailed, PreconditionFailed, TimedOut, Unavailable
-from agent.cluster.membership.step_log import StepLog
 from agent.cluster.state.directories import MembershipDirectories
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
@@ -173,7 +172,8 @@ async def test_the_error_of_a_change_of_membership_outlives_its_client(tmp_path,
             await asyncio.wait([client])
             raise error
 
-        client = asyncio.create_task(membership._run_in_background(change(), StepLog()))
+        changes = membership._changes
+        client = asyncio.create_task(changes.finish(changes.claim("leave"), change()))
         with log_lines() as lines:
             if isinstance(error, Unavailable):
                 await wait_for(lambda: "Change of membership failed" in [line["event"] for line in lines])

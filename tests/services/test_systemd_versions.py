@@ -93,7 +93,10 @@ def test_a_job_that_did_not_run_is_no_failed_command(
 @pytest.mark.parametrize(
     ("active", "done"),
     [
-        *((state, {JobType.START, JobType.RESTART, JobType.RELOAD}) for state in ("active", "refreshing")),
+        *(
+            (state, {JobType.START, JobType.RESTART, JobType.TRY_RESTART, JobType.RELOAD})
+            for state in ("active", "refreshing")
+        ),
         *((state, {JobType.STOP}) for state in ("inactive", "failed")),
         *((state, set()) for state in ("activating", "deactivating", "maintenance", "hibernating")),
     ],
