@@ -60,7 +60,7 @@ def test_the_error_of_a_program_is_in_each_view(units: UnitFiles) -> None:
     assert cause in status
     assert "ended with exit status 71 cause" in " ".join(status.split())
     assert error in status
-    wait_logged(units, "Service failed", name, "exit status 71", error)
+    wait_logged(units, "Service failed", name, "exited with status 71", error)
     assert logged_field(units, name, "REASON") == [cause]
     lines = ctl(units, "services", "logs", name)
     assert "dhcpd.conf line 3" in lines
@@ -74,7 +74,7 @@ def test_a_crash_that_systemd_heals_at_once_has_the_last_line_of_its_own_run(uni
     units.head.write("/run/crashes", script)
     name = units.run("clusterware-healed", "ExecStart=/bin/sh /run/crashes\nRestart=always\nRestartSec=0")
     let_end(units, name, "/run/may-crash")
-    wait_logged(units, "Service failed", name, "exit status 71", "no leases")
+    wait_logged(units, "Service failed", name, "exited with status 71", "no leases")
 
 
 def test_a_missing_environment_file_is_the_cause_of_a_failed_start(units: UnitFiles) -> None:
