@@ -26,9 +26,9 @@ from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner
 from agent.services.actions.runner import ActionRunner
 from agent.services.journal.exit_log import ExitLog
-from agent.services.journal.incidents import Incidents
 from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
+from agent.services.restart.incidents import Incidents
 from agent.services.restart.policy import DecisionType
 from agent.services.restart.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, SavedStateFile

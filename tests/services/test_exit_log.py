@@ -12,8 +12,8 @@ import pytest
 
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.services.journal.incidents import Incident
 from agent.services.journal.last_lines import select_headline
+from agent.services.restart.incidents import Incident
 from agent.services.state.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager

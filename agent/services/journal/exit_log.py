@@ -15,8 +15,8 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError
 from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
-from agent.services.journal.incidents import Incident, Incidents
 from agent.services.journal.last_lines import START_SLACK, LastLines, select_headline
+from agent.services.restart.incidents import Incident, Incidents
 from agent.services.restart.restarter import Restarter
 from agent.services.state.advice import advise_reading, advise_restart_always
 from agent.services.state.failure_cause import NOT_STARTED, describe_cause, summarize_cause

@@ -14,9 +14,9 @@ from agent.base.environment import Clock
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
-from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures
+from agent.services.restart.incidents import Incidents
 from agent.services.restart.pauses import RestartPauses
 from agent.services.restart.policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.saved_state import SavedStateFile

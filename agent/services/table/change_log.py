@@ -9,7 +9,7 @@ import structlog
 
 from agent.base.advice import Message, Worded
 from agent.doctor.finding import Level
-from agent.services.journal.incidents import Incidents
+from agent.services.restart.incidents import Incidents
 from agent.services.state.assessment import Assessment
 from agent.services.state.unit_status import is_between_runs
 from agent.services.wire import Service, ServiceState

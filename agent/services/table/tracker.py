@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from agent.base.advice import Text
 from agent.base.environment import Clock
-from agent.services.journal.incidents import Incidents
 from agent.services.permissions import Permissions
 from agent.services.restart.crash_loops import CrashLoopDetector
+from agent.services.restart.incidents import Incidents
 from agent.services.restart.restarter import Restarter
 from agent.services.state.assessment import Assessment, assess
 from agent.services.state.facts import Health, ServiceFacts
