@@ -87,7 +87,8 @@ class DatabaseCleaner:
     async def plan(self) -> CleanPlan:
         """Return what a clean would do now. Raises Unavailable."""
         leftovers, findings, store_error = await self._inspect_files()
-        tokens, verdicts = await self._store.list_records(Kind.TOKEN), await self._store.list_records(Kind.VERDICT)
+        tokens = await self._store.list_records(Kind.TOKEN)
+        verdicts = await self._store.list_records(Kind.VERDICT)
         state = PlanInput(
             now=self._clock.now(),
             self_uid=self._live.config.head.uid,
