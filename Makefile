@@ -183,7 +183,7 @@ lint: quick-setup
 	@.venv/bin/ruff check --quiet .
 	@.venv/bin/ruff format --quiet --check . || { .venv/bin/ruff format --check .; exit 1; }
 	@.venv/bin/mypy
-	@.venv/bin/lint-imports | tail -n 3
+	@.venv/bin/lint-imports
 
 # With a fixed seed, each run tries the same examples. A selection by TESTS= tries new ones.
 ifeq ($(TESTS),)
