@@ -22,6 +22,8 @@ REFERENCES_UNKNOWN = "references-unknown"
 
 SelectFiles = Callable[[str, list[str]], list[str]]
 """Gets a directory and some of its files during a scan, and returns those to list. An exception ends the scan."""
+OnIOError = Callable[[str, OSError], None]
+"""Gets a directory or a link that an I/O error hides, as `onerror` of `os.walk` does. An exception ends the work."""
 
 
 class TextUnreadable(Unavailable):
@@ -37,6 +39,10 @@ class TextForbidden(TextUnreadable):
 def select_all(_directory: str, files: list[str]) -> list[str]:
     """The `SelectFiles` of a whole scan."""
     return files
+
+
+def ignore_io_error(_path: str, _err: OSError) -> None:
+    """The `OnIOError` of work that removes nothing."""
 
 
 class ObjectSource(Protocol):
@@ -114,7 +120,9 @@ class FileStore(Protocol):
         """Measure the store's disk. The disk also counts as full if the store's quota is reached."""
         ...
 
-    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
+    async def scan(
+        self, names: Set[str], select: SelectFiles = select_all, on_error: OnIOError = ignore_io_error
+    ) -> ScanResult:
         """Find the files whose path is not in `names`.
 
         Hidden files and directories are left out, except those of unfinished transfers (`is_temporary`).
@@ -137,10 +145,10 @@ class FileStore(Protocol):
         ...
 
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
-        """Return a readable qcow2 image of the store for each of `bases` that is the backing file of one."""
+        """Return those of `bases` on which a qcow2 image of the store is or may be based, each with the reason."""
         ...
 
-    async def symlink_targets(self) -> dict[str, str]:
+    async def symlink_targets(self, on_error: OnIOError = ignore_io_error) -> dict[str, str]:
         """Return the symbolic links of the last scan, each with the path in the store to which it leads now.
 
         Links that lead out of the store are left out. The path may not exist.

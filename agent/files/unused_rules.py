@@ -9,7 +9,7 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
    younger than `files.min_age`. See `keep_patterns.py` and `keep_reason`.
 4. A process has it open, or the agent cannot read it. See `disk/leases.py`.
-5. It is the backing file of a qcow2 image in the store. See `disk/scanner.py`.
+5. It is the backing file of a qcow2 image in the store. See `disk/overlays.py`.
 6. It has another name (a hard link) that is not unused. See `hard_link_reason`.
 7. It may be the file of a missing object that a boot configuration names. See `untraced_reason`.
 

@@ -14,9 +14,10 @@ import pytest
 from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.disk.scanner import StoreScanner, resolve_symlinks
+from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import StoreRoot
 from agent.files.disk.stored_file import open_stored_file
+from agent.files.disk.symlinks import resolve_symlinks
 from agent.files.file_entries import Obstacle
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present, write
@@ -196,8 +197,10 @@ def test_a_link_that_vanishes_while_it_is_resolved_is_no_error(root: Path) -> No
         (root / "link").symlink_to("target")
         (root / "link").unlink()
 
-    with repeated(come_and_go):
-        assert resolve_symlinks(str(root), ["link"] * 30_000 + ["steady"])["steady"] == "target"
+    errors = {}
+    with StoreRoot(root) as store, repeated(come_and_go):
+        assert resolve_symlinks(store, ["link"] * 30_000 + ["steady"], errors.setdefault)["steady"] == "target"
+    assert not errors
 
 
 def test_a_directory_that_vanishes_during_a_scan_is_not_reported(root: Path) -> None:

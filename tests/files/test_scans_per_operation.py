@@ -25,8 +25,8 @@ class InterleavedFiles(MemoryFiles):
         self.after = {}
         self.moved = []
 
-    async def scan(self, names, select):
-        result = await super().scan(names, select)
+    async def scan(self, names, select, on_error):
+        result = await super().scan(names, select, on_error)
         if action := self.after.pop(self.scans, None):
             await action()
         return result

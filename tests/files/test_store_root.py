@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import ctypes
 import errno
-import os
-import struct
 from collections.abc import Callable
 from pathlib import Path
 
@@ -17,6 +15,7 @@ from agent.files.disk.renames import _check_and_rename, move_in_one_step, move_o
 from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import StoreRoot, path_in_store
 from tests.support.machine.disks import DISKS
+from tests.support.machine.store_files import put_overlay
 
 
 def test_a_link_to_a_directory_is_not_entered(tmp_path: Path) -> None:
@@ -60,17 +59,12 @@ def test_a_move_on_nfs_replaces_nothing(
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"free": "old", "target": "new"}
 
 
-def write_overlay(path: Path, backing: str) -> None:
-    name = os.fsencode(backing)
-    path.write_bytes(struct.pack(">4sIQI", b"QFI\xfb", 3, 512, len(name)).ljust(512, b"\0") + name)
-
-
 @pytest.mark.parametrize(("backing", "is_trashed"), [("/mounted/on/the/nodes/base", False), ("base", True)])
 async def test_a_base_is_needed_under_the_path_of_the_nodes_and_by_the_trash(
     tmp_path: Path, backing: str, *, is_trashed: bool
 ) -> None:
     (tmp_path / "base").touch()
-    write_overlay(tmp_path / "overlay", backing)
+    put_overlay(tmp_path, "overlay", backing)
     files = LocalFileStore(DISKS, tmp_path)
     try:
         if is_trashed:

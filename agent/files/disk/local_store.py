@@ -30,9 +30,11 @@ from agent.files.disk.leases import (
     is_unchanged,
     open_with_lease,
 )
+from agent.files.disk.overlays import find_overlays
 from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
-from agent.files.disk.scanner import StoreScanner, find_overlays, resolve_symlinks
+from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
+from agent.files.disk.symlinks import resolve_symlinks
 from agent.files.disk.syscalls import BTRFS, shared_bytes, shared_extents, sync_filesystem
 from agent.files.disk.text_reader import read_text
 from agent.files.disk.trash_directory import (
@@ -45,7 +47,15 @@ from agent.files.disk.trash_directory import (
 )
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, SlotAccess, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
-from agent.files.file_store import FileVersion, PathStatus, ScanResult, SelectFiles, select_all
+from agent.files.file_store import (
+    FileVersion,
+    OnIOError,
+    PathStatus,
+    ScanResult,
+    SelectFiles,
+    ignore_io_error,
+    select_all,
+)
 
 T = TypeVar("T")
 
@@ -115,9 +125,11 @@ class LocalFileStore:
 
         return await self._with_root(work)
 
-    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
+    async def scan(
+        self, names: Set[str], select: SelectFiles = select_all, on_error: OnIOError = ignore_io_error
+    ) -> ScanResult:
         """Scan the store. Ends early if the caller is cancelled."""
-        scanner = StoreScanner(names, select)
+        scanner = StoreScanner(names, select, on_error)
         try:
             result = await self._with_root(scanner.run, self._scan_thread)
         finally:
@@ -125,10 +137,10 @@ class LocalFileStore:
         self._symlinks = scanner.symlinks
         return result
 
-    async def symlink_targets(self) -> dict[str, str]:
+    async def symlink_targets(self, on_error: OnIOError = ignore_io_error) -> dict[str, str]:
         """Resolve the symbolic links of the last scan."""
         links = self._symlinks
-        return await self._with_root(lambda store: resolve_symlinks(store.path, links)) if links else {}
+        return await self._with_root(lambda store: resolve_symlinks(store, links, on_error)) if links else {}
 
     async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """Return the paths that exist, or that the agent may not check."""

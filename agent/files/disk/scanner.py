@@ -9,22 +9,16 @@ from __future__ import annotations
 
 import errno
 import os
-import posixpath
 import re
-import stat
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Mapping, Set
 from contextlib import suppress
-from functools import cache
-from pathlib import Path
 
 from agent.base.advice import command
 from agent.files.batches import batches
 from agent.files.disk.permission_problems import read_problem
-from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, path_in_store, real_path
-from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
-from agent.files.file_entries import Obstacle, TrashedFile
-from agent.files.file_kinds import backing_file
-from agent.files.file_store import ScanResult, SelectFiles, select_all
+from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, is_io_error
+from agent.files.file_entries import Obstacle
+from agent.files.file_store import OnIOError, ScanResult, SelectFiles, ignore_io_error, select_all
 from agent.files.unused_rules import is_temporary
 from agent.files.wire import KeptFile
 
@@ -35,8 +29,11 @@ _LOST_AND_FOUND = "lost+found"
 class StoreScanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
-    def __init__(self, referenced_names: Set[str], select: SelectFiles = select_all) -> None:
+    def __init__(
+        self, referenced_names: Set[str], select: SelectFiles = select_all, on_error: OnIOError = ignore_io_error
+    ) -> None:
         self._select = select
+        self._on_error = on_error
         self._names = referenced_names
         self._unreferenced: list[str] = []
         self._referenced: list[str] = []
@@ -55,6 +52,8 @@ class StoreScanner:
             try:
                 directories += self._scan_directory(store, directory, shared)
             except OSError as err:
+                if is_io_error(err):
+                    self._on_error(directory, err)
                 if err.errno not in REMOVED_ERRORS:
                     self._skipped.append(KeptFile.of(directory, _find_obstacle(store, directory, err).text))
         if self._skipped:
@@ -111,54 +110,3 @@ def _find_obstacle(store: StoreRoot, directory: str, err: OSError) -> Obstacle:
             path = store.full_path(directory)
             return read_problem(path, os.lstat(path), store.group)
     return Obstacle.with_command(f"cannot be read: {err.strerror}", command("journalctl", "-k", root=True))
-
-
-def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
-    """Return the path in the store to which each link leads, also through other links. Leaves out links that lead out.
-
-    A link to the root has the path "".
-    """
-    status = os.stat(root)
-    real_directory = cache(real_path)
-    resolved = {link: _follow_link(f"{root}/{link}", real_directory) for link in links}
-    targets = {link: path_in_store(path, root, status) for link, path in resolved.items()}
-    # The target of an endless link is itself.
-    return {link: target for link, target in targets.items() if target is not None and target != link}
-
-
-def _follow_link(link: str, real_directory: Callable[[str], str]) -> str:
-    """As `real_path`, which would examine each directory above each of the thousands of links of a root file system."""
-    with suppress(OSError):
-        directory, _, name = posixpath.join(link.rpartition("/")[0], os.readlink(link)).rpartition("/")
-        target = posixpath.join(real_directory(directory or "/"), name)
-        if name not in ("", ".", "..") and not stat.S_ISLNK(os.lstat(target).st_mode):
-            return target
-    return real_path(link)
-
-
-def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[TrashedFile]) -> dict[str, str]:
-    """Return a qcow2 image for each of `bases` that is the backing file of one. Reads the header of every file."""
-    overlays: dict[str, str] = {}
-    places = {f"{TRASH_NAME}/{path_in_trash(file.slot, file.filename)}": file.filename for file in trash}
-    for place in (*places, *StoreScanner(frozenset()).run(store).unreferenced):
-        filename = places.get(place, place)
-        if (backing := _read_backing_file(store, place)) is None:
-            continue
-        path = real_path(str(Path(store.full_path(filename)).parent / backing))
-        target = path_in_store(path, store.path, os.fstat(store.fd))
-        for base in bases:
-            # A path outside the store may be the path at which the nodes mount the store.
-            if base != filename and (base == target if target is not None else Path(base).name == Path(path).name):
-                overlays[base] = place
-    return overlays
-
-
-def _read_backing_file(store: StoreRoot, filename: str) -> str | None:
-    with suppress(OSError):
-        directory, name = store.open_parent(filename)
-        fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
-        try:
-            return backing_file(lambda offset, length: os.pread(fd, length, offset))
-        finally:
-            os.close(fd)
-    return None

@@ -149,6 +149,11 @@ class StoreRoot(OpenDirectory):
         )
 
 
+def is_io_error(err: OSError) -> bool:
+    """Return whether the disk has failed. Unlike a missing file or permission, that says nothing about the path."""
+    return not isinstance(err, PermissionError) and err.errno not in (*REMOVED_ERRORS, errno.ENAMETOOLONG)
+
+
 def _open_root(root: Path) -> int:
     """Open the root. It may be a symbolic link, for example to a larger disk."""
     fd = os.open(root, DIRECTORY_FLAGS & ~os.O_NOFOLLOW)

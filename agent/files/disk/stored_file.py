@@ -16,8 +16,8 @@ from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.file_thread import FileThread
 from agent.files.disk.permission_problems import read_problem
-from agent.files.disk.scanner import resolve_symlinks
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path, real_path
+from agent.files.disk.symlinks import resolve_symlinks
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.paths import escape_non_utf8
 
@@ -114,7 +114,7 @@ def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int
         try:
             path = check_path(filename)
             if trash_slot is None and real_path(store.full_path(path)) != store.full_path(path):
-                path = resolve_symlinks(store.path, [filename]).get(filename, "")
+                path = resolve_symlinks(store, [filename]).get(filename, "")
             if not path or "/." in f"/{path}":
                 raise not_regular
             if trash_slot is not None:

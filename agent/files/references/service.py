@@ -15,7 +15,7 @@ from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.file_entries import FileStat
-from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, OnIOError, ScanResult, ignore_io_error
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
 from agent.files.paths import escape_non_utf8
@@ -298,12 +298,12 @@ class References:
     async def _scan_and_walk(self, indexed: Set[str], filenames: Collection[str]) -> ReferenceSearch:
         unsearched = await self._keep_patterns(self._live.config.files.unsearched)
         scan_filter = ScanFilter(unsearched)
-        scan = await self._store.scan(indexed, scan_filter.select)
+        scan = await self._store.scan(indexed, scan_filter.select, scan_filter.refuse_unread)
         inputs = Inputs(
             scan,
             scan_filter.incomplete,
             filenames,
-            await self._read_links(),
+            await self._read_links(scan_filter.refuse_unread),
             await self._released_by_sources(),
             await self.objects(cached=True),
             await self._keep_patterns(self._live.config.files.keep),
@@ -335,5 +335,5 @@ class References:
         if reason := self._unknown_reason():
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
-    async def _read_links(self) -> KnownLinks:
-        return self._links.update(await self._store.symlink_targets(), self._clock.monotonic(), self.min_age)
+    async def _read_links(self, on_error: OnIOError = ignore_io_error) -> KnownLinks:
+        return self._links.update(await self._store.symlink_targets(on_error), self._clock.monotonic(), self.min_age)

@@ -262,8 +262,8 @@ class UnusedFileFinder:
         counted = set[int]()
         for file, inspection in candidates:
             checkpoint(file.filename)
-            if overlay := overlays.get(file.filename):
-                result.keep_file(file, f"is the backing file of {escape_non_utf8(overlay)}")
+            if reason := overlays.get(file.filename):
+                result.keep_file(file, reason)
                 continue
             if file.obstacle:
                 is_unused = hard_link_reason(file, names[file.inode]) is None

@@ -13,7 +13,15 @@ from agent.base.errors import Unavailable
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
-from agent.files.file_store import FileVersion, PathStatus, ScanResult, SelectFiles, select_all
+from agent.files.file_store import (
+    FileVersion,
+    OnIOError,
+    PathStatus,
+    ScanResult,
+    SelectFiles,
+    ignore_io_error,
+    select_all,
+)
 from agent.files.unused_rules import is_temporary
 from agent.files.wire import KeptFile
 
@@ -104,7 +112,9 @@ class MemoryFiles:
         self._available()
         return DiskUsage(100, int(100 - self.full), self.full, 0.0)
 
-    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
+    async def scan(
+        self, names: Set[str], select: SelectFiles = select_all, on_error: OnIOError = ignore_io_error
+    ) -> ScanResult:
         """Return the files that are not in `names`."""
         self._available()
         self.scans += 1
@@ -146,7 +156,7 @@ class MemoryFiles:
         """This store has no qcow2 images."""
         return {}
 
-    async def symlink_targets(self) -> dict[str, str]:
+    async def symlink_targets(self, on_error: OnIOError = ignore_io_error) -> dict[str, str]:
         """As they are now."""
         return dict(self.symlinks)
 

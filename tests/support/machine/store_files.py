@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import os
 import signal
+import struct
 
 BINARY = b"\0\1\2\xff" + bytes(60)
 _SYSTEM = {
@@ -23,6 +25,12 @@ def put(directory, name, content=BINARY):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content.encode() if isinstance(content, str) else content)
     return path
+
+
+def put_overlay(directory, name, backing):
+    """Write the header of a qcow2 image with this backing file."""
+    path = os.fsencode(backing)
+    return put(directory, name, struct.pack(">4sIQI", b"QFI\xfb", 3, 512, len(path)).ljust(512, b"\0") + path)
 
 
 def put_system(root):

@@ -6,7 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from agent.files.paths import Links, add_aliases
+from agent.base.advice import Message, command
+from agent.base.errors import Unavailable
+from agent.files.file_store import REFERENCES_UNKNOWN
+from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.scope import PACKAGES, is_boot_file
@@ -33,7 +36,7 @@ class Protection(NamedTuple):
 
 
 class ScanFilter:
-    """Keeps a scan within the budget of its search. The names of millions of files alone would exceed that."""
+    """Applies `unsearched` to a scan. The names of millions of files alone would exceed the budget of its search."""
 
     def __init__(self, unsearched: KeepPatterns | None) -> None:
         self.incomplete = set[str]()
@@ -51,6 +54,19 @@ class ScanFilter:
             return files
         self.incomplete.add(directory)
         return list(filter(is_boot_file, files))
+
+    def refuse_unread(self, path: str, err: OSError) -> None:
+        """Raise Unavailable for an I/O error. Under an alias, any directory or link may hide a needed text."""
+        if self._unsearched and self._unsearched.match([path]):
+            return
+        reason = Message(
+            "cannot tell which files are needed: {} cannot be read: {}. If that lasts, repair it, or add it to "
+            "[files] unsearched and the files that it names to [files] keep. Run: {}",
+            escape_non_utf8(path),
+            err.strerror,
+            command("journalctl", "-k", root=True),
+        )
+        raise Unavailable(reason, code=REFERENCES_UNKNOWN) from err
 
 
 def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
