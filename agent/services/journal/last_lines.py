@@ -64,6 +64,13 @@ class _CachedRead(NamedTuple):
     began: float
     """In the time of the event loop."""
     task: asyncio.Task[tuple[str, ...]]
+    earlier_lines: tuple[str, ...] = (_NOT_READ,)
+
+    @property
+    def lines(self) -> tuple[str, ...]:
+        """The result, or until then that of the last read for the same failure."""
+        has_result = self.task.done() and not self.task.cancelled()  # Another call cancels it if the unit recovers.
+        return self.task.result() if has_result else self.earlier_lines
 
     def is_stale(self, unit: Unit, now: float) -> bool:
         """Return whether to read again. A read that still runs is never repeated."""
@@ -149,14 +156,21 @@ class LastLines:
         for unit in units:
             read = earlier.pop(unit.name, None)
             if read is None or read.is_stale(unit, now):
-                read = _CachedRead(unit.since, now, asyncio.create_task(self.of_last_run(unit)))
+                read = self._begin_read(unit, now, read)
             self._reads[unit.name] = read
         for unwanted in earlier.values():
             unwanted.task.cancel()
-        tasks = {name: read.task for name, read in self._reads.items()}
-        if tasks:
-            await asyncio.wait(tasks.values(), timeout=_DOCTOR_TIMEOUT)
-        return {name: task.result() if task.done() else (_NOT_READ,) for name, task in tasks.items()}
+        reads = dict(self._reads)
+        if reads:
+            await asyncio.wait([read.task for read in reads.values()], timeout=_DOCTOR_TIMEOUT)
+        return {name: read.lines for name, read in reads.items()}
+
+    def _begin_read(self, unit: Unit, now: float, last: _CachedRead | None) -> _CachedRead:
+        task = asyncio.create_task(self.of_last_run(unit))
+        # In a crash loop each call begins a read, so with a slow journal none would ever have a result.
+        if last and not last.task.exception() and (last.since == unit.since or unit.restarts):
+            return _CachedRead(unit.since, now, task, last.lines)
+        return _CachedRead(unit.since, now, task)
 
     async def of_last_run(self, unit: Unit) -> tuple[str, ...]:
         """Return what a unit has written since its last start."""

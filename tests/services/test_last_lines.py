@@ -1,0 +1,37 @@
+"""The lines that a finding shows while the journal is slow."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from agent.services.journal.last_lines import LastLines
+from agent.systemd.units import Unit
+
+NAME = "dhcpd.service"
+LINES = ("semicolon expected",)
+
+
+class SlowJournal(LastLines):
+    """Only the first run of a unit can be read in time."""
+
+    def __init__(self):
+        super().__init__(None, user_units=False)
+        self.is_reading = asyncio.Event()
+
+    async def of_last_run(self, unit):
+        if unit.since > 1:
+            self.is_reading.set()
+            await asyncio.Event().wait()
+        return LINES
+
+
+@pytest.mark.parametrize(("restarts", "is_kept"), [(5, True), (0, False)])
+async def test_only_a_crash_loop_keeps_the_lines_of_its_last_run(restarts, is_kept):
+    journal = SlowJournal()
+    assert await journal.of_last_runs([Unit(NAME, since=1)]) == {NAME: LINES}
+    waiting = asyncio.create_task(journal.of_last_runs([Unit(NAME, since=2, restarts=restarts)]))
+    await journal.is_reading.wait()
+    await journal.of_last_runs([])  # This cancels the read, but must not cancel the caller that waits for it.
+    assert (await waiting == {NAME: LINES}) == is_kept
