@@ -20,7 +20,7 @@ import structlog
 
 from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
-from agent.base.advice import Message, Worded
+from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops
@@ -208,7 +208,7 @@ def _log_static_file_differences(live: LiveConfig) -> None:
         log.warning(
             "Static files differ from the configuration",
             files=[str(path) for path in differing],
-            todo="run `cw-headctl config apply` as root",
+            todo=Message("run `{}` as root", ctl("config", "apply", root=True)),
         )
 
 

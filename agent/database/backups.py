@@ -118,7 +118,9 @@ class BackupManager:
             with suppress(AgentError):
                 await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
             log.warning(
-                "Backup failed", reason=Worded(err.message), todo="fix this, then run: cw-headctl database backup"
+                "Backup failed",
+                reason=Worded(err.message),
+                todo=Message("fix this, then run: {}", ctl("database", "backup")),
             )
             raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)

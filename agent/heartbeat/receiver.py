@@ -11,6 +11,7 @@ from functools import partial
 import structlog
 from aiohttp import WebSocketError, WSMsgType, web
 
+from agent.base.advice import Message, systemctl
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.base.outage import RepeatedRefusals
 from agent.config import LiveConfig
@@ -27,7 +28,9 @@ IDLE_TIMEOUTS = 3
 _CLOSE_TIMEOUT = 0.2
 """Seconds that the other head has to confirm the end of the WebSocket."""
 _INVALID_HEARTBEATS = "invalid heartbeats"
-_COPY_TODO = "one is a copy of the other. Run on the copy: systemctl mask --now clusterware-head-agent"
+_COPY_TODO = Message(
+    "one is a copy of the other. Run on the copy: {}", systemctl("mask", "--now", "clusterware-head-agent")
+)
 
 AuthorizeHead = Callable[[], str | None]
 """Authorizes the other head again and returns its uid. Raises Forbidden, Unavailable."""

@@ -17,7 +17,8 @@
 The first template whose facts the line has is used. Without one, MESSAGE has all facts as `key=value`.
 
 Advice begins a new sentence or has a command. Foreign text that looks like that is put in double quotes. To keep the
-agent's own words and commands out of them, log a `Message` or a `Worded`. A `todo` that is a plain string is trusted.
+agent's own words and commands out of them, log a `Message` or a `Worded`. A `todo` that is a plain string is trusted,
+so it must be a constant.
 """
 
 from __future__ import annotations
@@ -144,15 +145,13 @@ def _format_user(uid: str) -> str:
 
 def _format_advice(todo: object) -> str:
     """Return a sentence. A command at its end has no backquotes, so that it can be copied with the rest of the line."""
-    if not isinstance(todo, Worded):
-        text = re.sub(r":? `([^`]+)`$", r": \1", str(todo))
-    else:
-        text = _format_text(todo.message)
-        steps = [(words, command) for words, command in todo.message.split() if command or trim(words)]
-        if steps and (last := steps[-1][1]):
-            earlier = [part for words, command in steps[:-1] for part in (*words, command)]
-            lead = _format_text(Message.of(*earlier, *steps[-1][0])).removesuffix("`").rstrip(": ")
-            text = f"{lead or 'run'}: {last.rewrite(_name_heads)}"
+    message = todo.message if isinstance(todo, Worded) else Message.of(Part("words", str(todo)))
+    text = _format_text(message)
+    steps = [(words, command) for words, command in message.split() if command or trim(words)]
+    if steps and (last := steps[-1][1]):
+        earlier = [part for words, command in steps[:-1] for part in (*words, command)]
+        lead = _format_text(Message.of(*earlier, *steps[-1][0])).removesuffix("`").rstrip(": ")
+        text = f"{lead or 'run'}: {last.rewrite(_name_heads)}"
     # A name or a command at the beginning keeps its case.
     return re.sub(r"^(?!systemd|\w+ctl|etcd)[a-z]+(?=[ ,:])", lambda word: word[0].capitalize(), text)
 

@@ -120,7 +120,7 @@ class IdentityFiles:
         if before and before != address and before not in self._head_addresses().addresses:
             self._abandoned_address = before
             todo = Message("if that is a mistake, bring {} up, then {}", before, advise_address(before))
-            log.warning("Head address changed", before=before, address=address, todo=str(todo))
+            log.warning("Head address changed", before=before, address=address, todo=todo)
 
     def _read_reached_address(self) -> str | None:
         try:

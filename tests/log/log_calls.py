@@ -20,6 +20,7 @@ class LogCall(NamedTuple):
     events: frozenset[str]
     """Empty if the event is not a constant."""
     fields: frozenset[str]
+    todo: ast.expr | None
 
 
 def log_calls() -> list[LogCall]:
@@ -63,7 +64,10 @@ def _of_file(path: Path) -> Iterator[LogCall]:
         fields = {keyword.arg for keyword in node.keywords if keyword.arg is not None}
         if len(fields) < len(node.keywords) or ast.unparse(node.func) == "journald.build_fields":
             fields |= _keys(tree)  # Facts from a dictionary in this file.
-        yield LogCall(where, level, frozenset(_texts(events[0], named)), frozenset(fields))
+        todo = next((keyword.value for keyword in node.keywords if keyword.arg == "todo"), None)
+        if isinstance(todo, ast.Name) and todo.id in named:
+            todo = ast.Constant(named[todo.id])
+        yield LogCall(where, level, frozenset(_texts(events[0], named)), frozenset(fields), todo)
 
 
 def _is_logger_method(node: ast.AST) -> TypeGuard[ast.Attribute]:

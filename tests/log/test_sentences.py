@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import unicodedata
 
@@ -17,6 +18,7 @@ from agent.log.head_names import HEAD_NAMES
 from agent.log.journald import build_fields
 from agent.log.message_ids import EVENTS
 from agent.log.sentence import PLACEHOLDER
+from tests.log.log_calls import log_calls
 from tests.support.web.routes import ROUTES
 
 TWO = "2" * 32
@@ -177,3 +179,11 @@ def test_foreign_text_cannot_pose_as_advice(advice, sentence, wrap, odd):
     event, facts = fill(sentence, wrap(text))
     line = message(event, facts | {"todo": Message("look at {} and {}", odd, text)})
     assert "evil" not in re.sub(r'"(?:\\.|[^"\\])*"', "", line)
+
+
+def test_advice_with_a_value_or_a_command_is_a_message():
+    """A plain string is trusted, and has no command that the line could set off."""
+    advice = {call.where: ast.unparse(call.todo) for call in log_calls() if call.todo}
+    assert advice
+    is_plain = re.compile(r"""f['"]|str\(|['"].*ctl """).match
+    assert [where for where, source in advice.items() if is_plain(source)] == []

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Worded
+from agent.base.advice import Message, Worded, ctl, systemctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.member.certificates import PeerTlsFiles
@@ -156,7 +156,9 @@ async def _stop_unused_member(unit: EtcdUnit) -> None:
         await unit.stop()
     except Unavailable as err:
         log.warning(
-            "Unused database member not stopped", reason=Worded(err.message), todo=f"run: systemctl stop {ETCD_UNIT}"
+            "Unused database member not stopped",
+            reason=Worded(err.message),
+            todo=Message("run: {}", systemctl("stop", ETCD_UNIT)),
         )
 
 
@@ -165,7 +167,7 @@ async def _load_heads(registry: HeadRegistry) -> None:
         await registry.load()
     except AgentError as err:
         damaged = err.code == DatabaseDamaged.default_code
-        restore = "use `database restore`. To list the backups: cw-headctl database backups"
+        restore = Message("use `database restore`. To list the backups: {}", ctl("database", "backups"))
         todo = restore if damaged else "fix this; the agent tries again by itself"
         log.error("Database cannot be used", reason=Worded(err.message), todo=todo)
 

@@ -15,6 +15,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
+from agent.base.advice import Message, ctl
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
@@ -263,7 +264,7 @@ class CopyChecker:
                 filename=file.filename,
                 recorded=str(max(file.expected)),
                 found=str(copy.checksum),
-                todo="unless it was changed on purpose, run: cw-headctl files sync",
+                todo=Message("unless it was changed on purpose, run: {}", ctl("files", "sync")),
             )
         self._announce([copy])
         # The start and the end of damage must survive a crash. Any other lost reading only costs another read.

@@ -217,9 +217,9 @@ class ExitLog:
         if ended.is_requested:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)
         elif has_failed_result(unit):
-            log.warning("Service failed", **fields, result=unit.result, todo=str(advise_reading(unit.name)))
+            log.warning("Service failed", **fields, result=unit.result, todo=advise_reading(unit.name))
         elif run.next_start == math.inf and self._is_missed(unit.name):
-            log.warning("Service exited", **fields, todo=str(advise_restart_always(unit.name)))
+            log.warning("Service exited", **fields, todo=advise_restart_always(unit.name))
         else:
             log.info("Service exited", **fields)
 

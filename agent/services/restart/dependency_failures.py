@@ -102,7 +102,7 @@ class DependencyFailures:
             if down:
                 self._down_requirements[name] = down
             if down and not earlier:
-                log.warning("Required unit is down", unit=name, requires=down, todo=str(advise_reading(down[0])))
+                log.warning("Required unit is down", unit=name, requires=down, todo=advise_reading(down[0]))
 
     async def _find_waiting(self, units: Mapping[str, Unit]) -> None:
         """Examine the candidates. If systemd does not answer, they stay for the next search."""

@@ -116,7 +116,7 @@ class UnitTable:
     def _report_outage(self, reason: str, todo: Text) -> None:
         self.todo = todo
         if self._outage_log.should_log(reason):
-            log.warning("Systemd not reachable", reason=reason, todo=str(todo))
+            log.warning("Systemd not reachable", reason=reason, todo=todo)
 
     async def wait_until_current(self, *, ask_systemd: bool = False) -> None:
         """Wait a short time while the units are read again, as after `systemctl daemon-reload`.
