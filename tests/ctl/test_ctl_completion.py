@@ -28,7 +28,7 @@ SHELLS = {
         printf '%s\n' "${COMPREPLY[@]}" """,
     "zsh": r"""_describe() { [[ $1 != -V ]] || shift; print -rl -- "${(@)${(@P)2}%%:*}" }
         compdef() {}; source "$0"
-        BUFFER=$1 CURSOR=${#1} words=(cw-headctl); _python_argcomplete""",
+        BUFFER=$1 CURSOR=${#1} words=("${(@s: :)1}"); CURRENT=$#words PREFIX=$words[-1]; _python_argcomplete""",
 }
 """Programs that load the script $0, and print the completions of the line $1."""
 
