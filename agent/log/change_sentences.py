@@ -41,8 +41,8 @@ _CHANGES = {
     # If these are forwarded, `head_uid` is the head that was asked.
     "POST /heads": "registered <{forwarded_to:if}a head|{head_uid:uid}>",
     "POST /heads/join": "added <{forwarded_to:if}a head|{head_uid:uid}> to the cluster",
-    "DELETE /heads/down": "evicted <{forwarded_to:if}the heads that are down|{head_uid:uid}|no head>",
-    "POST /heads/evict": "evicted <{forwarded_to:if}heads that are down|{head_uid:uid}|no head>",
+    "DELETE /heads/down": "<{forwarded_to:if}evicted the heads that are down|evicted {head_uid:uid}|removed no head>",
+    "POST /heads/evict": "<{forwarded_to:if}evicted heads that are down|evicted {head_uid:uid}|removed no head>",
     "POST /images/prune": "pruned <{images:#image}|images>",
     "POST /images/restore": "undid a prune of images",
     "POST /bootconfig/{uid}/rollback": "rolled back the boot configuration <{name}|{object}><: {fields:all}>",
