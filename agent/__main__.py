@@ -114,12 +114,12 @@ def _log_invalid_configuration(reason: str) -> bool:
         return False
     import structlog
 
-    from agent.base.advice import Message, ctl
+    from agent.base.advice import Message, Worded, ctl
     from agent.log.setup import Logging
 
     logging = Logging("info", "journal")
     todo = Message("fix this, then run `{}`", ctl("setup", root=True))
-    structlog.get_logger().error("Configuration refused", reason=reason, todo=todo)
+    structlog.get_logger().error("Configuration refused", reason=reason, todo=Worded(todo))
     logging.close()
     journald.flush()
     return True

@@ -208,7 +208,7 @@ def _log_static_file_differences(live: LiveConfig) -> None:
         log.warning(
             "Static files differ from the configuration",
             files=[str(path) for path in differing],
-            todo=Message("run `{}` as root", ctl("config", "apply", root=True)),
+            todo=Worded(Message("run `{}` as root", ctl("config", "apply", root=True))),
         )
 
 

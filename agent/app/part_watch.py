@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from agent.app.findings import check_journal
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import Disk, Disks
 from agent.base.environment import Clock
 from agent.base.loops import Loops
@@ -39,7 +39,9 @@ class PartWatch:
         hanging = self._disks.list_silent()
         for disk in self._disks.probed:
             if disk in hanging and disk not in self._logged_disks:
-                log.error("Disk does not answer", reason=str(disk.problem), todo=Message("run `{}`", ctl("status")))
+                log.error(
+                    "Disk does not answer", reason=str(disk.problem), todo=Worded(Message("run `{}`", ctl("status")))
+                )
             elif disk in self._logged_disks and disk not in hanging:
                 log.info("Disk answers again", directory=str(disk.directory))
             disk.probe.start()

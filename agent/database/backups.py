@@ -120,7 +120,7 @@ class BackupManager:
             log.warning(
                 "Backup failed",
                 reason=Worded(err.message),
-                todo=Message("fix this, then run: {}", ctl("database", "backup")),
+                todo=Worded(Message("fix this, then run: {}", ctl("database", "backup"))),
             )
             raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)

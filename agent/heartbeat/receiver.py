@@ -11,7 +11,7 @@ from functools import partial
 import structlog
 from aiohttp import WebSocketError, WSMsgType, web
 
-from agent.base.advice import Message, systemctl
+from agent.base.advice import Message, Worded, systemctl
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.base.outage import RepeatedRefusals
 from agent.config import LiveConfig
@@ -144,7 +144,9 @@ class HeartbeatConnections:
             previous.close()
             addresses = sorted({previous.remote_address, connection.remote_address})
             if len(addresses) > 1 and self._should_log(head_uid, " ".join(addresses)):
-                log.error("Two machines run as one head", head_uid=head_uid, addresses=addresses, todo=_COPY_TODO)
+                log.error(
+                    "Two machines run as one head", head_uid=head_uid, addresses=addresses, todo=Worded(_COPY_TODO)
+                )
         self._connections[head_uid] = connection
         idle_timeout = IDLE_TIMEOUTS * self._live.config.heartbeat.timeout
         return response, partial(connection.run, idle_timeout, self._receive)

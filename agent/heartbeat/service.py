@@ -181,7 +181,9 @@ class HeartbeatService:
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY
             if error.code != CREDENTIALS_CHANGED and outage.should_log(error.reason, now, heartbeat.timeout):
-                log.warning("Heartbeats do not reach a head", head_uid=uid, reason=Worded(error.message), todo=_TODO)
+                log.warning(
+                    "Heartbeats do not reach a head", head_uid=uid, reason=Worded(error.message), todo=Worded(_TODO)
+                )
             else:
                 log.debug("Heartbeat link not open", head_uid=uid, reason=error.reason)
             if error.code != CREDENTIALS_CHANGED or seconds_open <= heartbeat.interval:

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec import Struct
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
@@ -120,7 +120,7 @@ class IdentityFiles:
         if before and before != address and before not in self._head_addresses().addresses:
             self._abandoned_address = before
             todo = Message("if that is a mistake, bring {} up, then {}", before, advise_address(before))
-            log.warning("Head address changed", before=before, address=address, todo=todo)
+            log.warning("Head address changed", before=before, address=address, todo=Worded(todo))
 
     def _read_reached_address(self) -> str | None:
         try:

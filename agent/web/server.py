@@ -17,7 +17,7 @@ import structlog
 from aiohttp import StreamReader, web
 from aiohttp.http import RawRequestMessage
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.errors import Unavailable
 from agent.base.unix_socket import call_with_address
 from agent.config import Config
@@ -48,7 +48,9 @@ def open_sockets(config: Config) -> list[socket.socket]:
             "Sockets of systemd differ from the configuration",
             sockets=sorted(addresses),
             configured=sorted((*config.api.listen, str(config.api.socket))),
-            todo=Message("run `{}`, then restart clusterware-head-agent.socket", ctl("config", "apply", root=True)),
+            todo=Worded(
+                Message("run `{}`, then restart clusterware-head-agent.socket", ctl("config", "apply", root=True))
+            ),
         )
     return passed
 

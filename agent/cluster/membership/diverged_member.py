@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.cluster.member.divergence_check import DivergenceCheck
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.database.backups import BackupManager
@@ -34,8 +34,11 @@ async def restart_if_diverged(
         log.error(
             "Database member differs from the majority: it is replaced by a new one",
             backup=backup.name,
-            todo=Message(
-                "if this head had the right records, run here: {}", ctl("database", "restore", backup.name, root=True)
+            todo=Worded(
+                Message(
+                    "if this head had the right records, run here: {}",
+                    ctl("database", "restore", backup.name, root=True),
+                )
             ),
         )
         await database.etcd_unit.shut_down(database.membership_directory.remove_member_data)

@@ -158,7 +158,7 @@ async def _stop_unused_member(unit: EtcdUnit) -> None:
         log.warning(
             "Unused database member not stopped",
             reason=Worded(err.message),
-            todo=Message("run: {}", systemctl("stop", ETCD_UNIT)),
+            todo=Worded(Message("run: {}", systemctl("stop", ETCD_UNIT))),
         )
 
 
@@ -168,8 +168,8 @@ async def _load_heads(registry: HeadRegistry) -> None:
     except AgentError as err:
         damaged = err.code == DatabaseDamaged.default_code
         restore = Message("use `database restore`. To list the backups: {}", ctl("database", "backups"))
-        todo = restore if damaged else "fix this; the agent tries again by itself"
-        log.error("Database cannot be used", reason=Worded(err.message), todo=todo)
+        todo = restore if damaged else Message("fix this; the agent tries again by itself")
+        log.error("Database cannot be used", reason=Worded(err.message), todo=Worded(todo))
 
 
 async def _start_member(

@@ -15,7 +15,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
@@ -264,7 +264,7 @@ class CopyChecker:
                 filename=file.filename,
                 recorded=str(max(file.expected)),
                 found=str(copy.checksum),
-                todo=Message("unless it was changed on purpose, run: {}", ctl("files", "sync")),
+                todo=Worded(Message("unless it was changed on purpose, run: {}", ctl("files", "sync"))),
             )
         self._announce([copy])
         # The start and the end of damage must survive a crash. Any other lost reading only costs another read.

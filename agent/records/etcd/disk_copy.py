@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from agent.base import file_presence
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import DiskHangs, Disks
 from agent.base.durable_files import fsync_path
 from agent.base.environment import Clock
@@ -142,10 +142,12 @@ class DiskCopy:
             log.warning(
                 "Records saved in a backup: the database no longer has them",
                 backup=name,
-                todo=Message(
-                    "only if heads or etcd were restored from snapshots, and this head had the right records, run "
-                    "here: {}",
-                    ctl("database", "restore", name, root=True),
+                todo=Worded(
+                    Message(
+                        "only if heads or etcd were restored from snapshots, and this head had the right records, run "
+                        "here: {}",
+                        ctl("database", "restore", name, root=True),
+                    )
                 ),
             )
 

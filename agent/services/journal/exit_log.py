@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
 from agent.base.jobs import JobMonitor
@@ -217,9 +218,9 @@ class ExitLog:
         if ended.is_requested:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)
         elif has_failed_result(unit):
-            log.warning("Service failed", **fields, result=unit.result, todo=advise_reading(unit.name))
+            log.warning("Service failed", **fields, result=unit.result, todo=Worded(advise_reading(unit.name)))
         elif run.next_start == math.inf and self._is_missed(unit.name):
-            log.warning("Service exited", **fields, todo=advise_restart_always(unit.name))
+            log.warning("Service exited", **fields, todo=Worded(advise_restart_always(unit.name)))
         else:
             log.info("Service exited", **fields)
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
+from agent.base.advice import Worded
 from agent.base.errors import TimedOut, Unavailable
 from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_reading
@@ -102,7 +103,7 @@ class DependencyFailures:
             if down:
                 self._down_requirements[name] = down
             if down and not earlier:
-                log.warning("Required unit is down", unit=name, requires=down, todo=advise_reading(down[0]))
+                log.warning("Required unit is down", unit=name, requires=down, todo=Worded(advise_reading(down[0])))
 
     async def _find_waiting(self, units: Mapping[str, Unit]) -> None:
         """Examine the candidates. If systemd does not answer, they stay for the next search."""

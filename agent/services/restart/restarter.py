@@ -274,7 +274,7 @@ def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: in
                 unit=unit.name,
                 reason=reason,
                 next_start=wait,
-                todo=advise_start(ServiceFacts(unit, permission=permission)),
+                todo=Worded(advise_start(ServiceFacts(unit, permission=permission))),
             )
         case DecisionType.RESTART if unit.active_state == "active":
             log.warning("Restarting service that fails its health check", unit=unit.name)

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import structlog
 
-from agent.base.advice import Message, Text
+from agent.base.advice import Message, Text, Worded
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
 from agent.base.outage import Outage
@@ -116,7 +116,7 @@ class UnitTable:
     def _report_outage(self, reason: str, todo: Text) -> None:
         self.todo = todo
         if self._outage_log.should_log(reason):
-            log.warning("Systemd not reachable", reason=reason, todo=todo)
+            log.warning("Systemd not reachable", reason=reason, todo=Worded(Message.of(todo)))
 
     async def wait_until_current(self, *, ask_systemd: bool = False) -> None:
         """Wait a short time while the units are read again, as after `systemctl daemon-reload`.
