@@ -78,6 +78,8 @@ class ScanResult:
     """Paths that are among the names."""
     symlinks: list[str] = field(default_factory=list)
     """All symbolic links, and the names that lead into skipped directories."""
+    denied: list[str] = field(default_factory=list)
+    """The skipped directories that the agent has no permission to read."""
 
 
 class PathStatus(Struct, frozen=True):

@@ -149,7 +149,8 @@ def check_scan(failure: Text | None, failure_code: str, skipped: Sequence[KeptFi
         return [failed("unused files", STORE, failure, todo, _RESCAN, cause=failure_code, items=[as_item(failure)])]
     unreadable = [directory for directory in skipped if directory.command]
     if not unreadable:
-        return [ok("unused files", STORE, "every directory can be read")]
+        detail = "no directory needs other permissions" if skipped else "every directory can be read"
+        return [ok("unused files", STORE, detail)]
     return [
         warning(
             "unused files",

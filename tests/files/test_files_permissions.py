@@ -16,6 +16,8 @@ import pytest
 from agent.base.advice import command
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.findings import check_scan
+from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_SCRIPT_SIZE
 from agent.files.wire import KeptFile
 from tests.support.fakes.file_service import FilesSetup, SetReferences
@@ -83,6 +85,20 @@ async def test_a_small_referenced_file_that_cannot_be_read_may_name_any_file(roo
     run(caught.value.reason)
     with as_agent():
         assert (await references.search()).divide()[0] == ["old.img"]
+
+
+async def test_nobody_is_told_to_open_the_private_directories_of_a_node(root, files):
+    private = ["node/etc/credstore", "node/root", "site"]
+    write(root, ["node/usr/bin/sh", *(f"node/usr/lib/{number}" for number in range(MAX_SMALL_TREE))])
+    for name in private:
+        write(root, [f"{name}/key"])
+        (root / name).chmod(0o700)
+    service = FilesSetup(files, SetReferences({"node"})).service
+    with as_agent():
+        skipped = (await service.find_unused()).skipped
+    assert sorted(one.filename for one in skipped) == private
+    assert [one.filename for one in skipped if "chmod" in one.reason] == ["site"]
+    assert [finding.subject for finding in check_scan(None, "", skipped)] == ["site"]
 
 
 async def test_a_directory_that_cannot_be_read_hides_only_itself(root: Path, files: LocalFileStore) -> None:

@@ -47,6 +47,7 @@ class StoreScanner:
         # The result has the strings of the names, and no copies of them.
         shared = {name: name for name in self._names}
         directories = self._scan_directory(store, "", shared)
+        denied: list[str] = []
         while directories and not self.cancelled:
             directory = directories.pop()
             try:
@@ -54,13 +55,15 @@ class StoreScanner:
             except OSError as err:
                 if is_io_error(err):
                     self._on_error(directory, err)
+                if isinstance(err, PermissionError):
+                    denied.append(directory)
                 if err.errno not in REMOVED_ERRORS:
                     self._skipped.append(KeptFile.of(directory, _find_obstacle(store, directory, err).text))
         if self._skipped:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
         count = len(self._referenced) + len(self._unreferenced)
-        return ScanResult(self._unreferenced, count, self._skipped, self._referenced, self.symlinks)
+        return ScanResult(self._unreferenced, count, self._skipped, self._referenced, self.symlinks, denied)
 
     def _scan_directory(self, store: StoreRoot, directory: str, shared: Mapping[str, str]) -> list[str]:
         """Scan the files of one directory. Return its subdirectories. Raises OSError if it cannot be read."""

@@ -94,6 +94,7 @@ class GraphBuilder:
         graph = walk.graph
         graph.roots |= roots
         graph.unsearched = self._scope.unsearched
+        graph.private_directories = await asyncio.to_thread(set, filter(self._scope.is_in_root, inputs.scan.denied))
         await walk.follow(list(roots), Strength.CERTAIN)
         kept = await asyncio.to_thread(_list_protected, index, inputs.keep, unsearched)
         await self._follow_text_roots(walk, kept)

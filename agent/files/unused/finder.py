@@ -195,7 +195,7 @@ class UnusedFileFinder:
         result = SearchResult(search)
         result.scanned = search.scan.file_count
         result.referenced = search.scan.file_count - len(unreferenced)
-        result.skipped = [replace(one, filename=escape_non_utf8(one.filename)) for one in search.scan.skipped]
+        result.skipped = [_describe_skipped(one, search) for one in search.scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)
         await self.classify(unreferenced, result)
@@ -280,3 +280,11 @@ class UnusedFileFinder:
 def _stored_file(file: FileStat, kind: str, size: int) -> StoredFile:
     name = escape_non_utf8(file.filename)
     return StoredFile(name, kind, size, format_timestamp(file.mtime), unused_reason(file.filename))
+
+
+def _describe_skipped(directory: KeptFile, search: ReferenceSearch) -> KeptFile:
+    """Advise no other permissions in a root file system: they would open its secrets on every node."""
+    filename = escape_non_utf8(directory.filename)
+    if directory.filename in search.graph.private_directories:
+        return KeptFile(filename, "is a private directory of a root file system")
+    return replace(directory, filename=filename)
