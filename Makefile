@@ -207,7 +207,7 @@ test-release: setup
 	@$(pytest) $(parallel) -m 'release and not (alone or patient or rare)'
 
 # CI leaves these out, to stay well within its time limit.
-test-rare: setup .venv/release
+test-rare: setup .venv/release build/debian-13
 	@$(pytest) $(parallel) -m rare
 
 test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
