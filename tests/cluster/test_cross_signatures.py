@@ -25,6 +25,7 @@ class Peers:
         self.valid = "valid"
         self.status: int | None = 200
         """None: no head answers."""
+        self.headers = {}
         self._file = state / "signatures.json"
 
     def start_agent(self) -> CrossSignatures:
@@ -33,7 +34,8 @@ class Peers:
     async def request(self, *_: object, head: str, **__: object) -> PeerResponse:
         if self.status is None:
             raise Unavailable("no answer")
-        return PeerResponse(self.status, {"data": {"cluster": CLUSTER, "signature": self.signatures.get(head)}})
+        data = {"cluster": CLUSTER, "signature": self.signatures.get(head)}
+        return PeerResponse(self.status, {"data": data}, self.headers.get(head, {}))
 
     def is_valid_signature(self, pem: str, *_: object) -> bool:
         assert isinstance(pem, str)
@@ -88,3 +90,33 @@ async def test_a_head_that_gives_no_answer_does_not_deny_this_head(
 ) -> None:
     peers.status = status
     assert await peers.start_agent().is_listed({OTHER: replace(HEADS[OTHER], url=url)})
+
+
+A_MINUTE_LATER = "Thu, 01 Jan 2026 12:01:00 GMT"
+
+
+@pytest.mark.parametrize("others", [[OTHER], [PEER, OTHER, UNKNOWN_UID]])
+@pytest.mark.parametrize(
+    ("joined", "headers", "is_listed"),
+    [
+        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "3600"}, True),
+        ("2026-01-01T12:00:00.500Z", {"Date": A_MINUTE_LATER, "X-Stale": "59"}, True),
+        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "58"}, False),
+        ("2036-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER}, False),
+        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "9" * 400}, True),
+        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "long"}, True),
+        ("2026-01-01T12:00:00.000Z", {"X-Stale": "5"}, True),
+        ("2026-01-01", {"Date": A_MINUTE_LATER, "X-Stale": "5"}, False),
+        (None, {"Date": A_MINUTE_LATER, "X-Stale": "5"}, False),
+    ],
+)
+async def test_a_list_from_before_the_join_does_not_deny_this_head(peers, others, joined, headers, is_listed):
+    peers.headers = dict.fromkeys(others, headers)
+    heads = {ME: replace(HEADS[ME], joined=joined), **dict.fromkeys(others, HEADS[PEER])}
+    assert await peers.start_agent().is_listed(heads) == is_listed
+
+
+async def test_a_head_that_lists_this_head_counts_whatever_its_clock_says(peers):
+    peers.headers = {PEER: {"Date": A_MINUTE_LATER, "X-Stale": "3600"}}
+    heads = {**HEADS, ME: replace(HEADS[ME], joined="2026-01-01T12:00:00.000Z")}
+    assert await peers.start_agent().is_listed(heads)

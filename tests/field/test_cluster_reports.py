@@ -328,3 +328,26 @@ def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> N
     first.run("cw-headctl", "database", "recover", "--yes")
     assert first.api("GET", f"/image/{image}").status == 200
     heads.shut_down(first)
+
+
+def test_head_that_missed_a_join_starts_first(heads: Heads) -> None:
+    """Seen in a trial: the new head was not in that head's old list, and concluded that it was removed."""
+    cluster = Cluster(heads)
+    *majority, absent, new = booted = heads.boot_all("missed1", "missed2", "missed3", "missed4")
+    cluster.start([*majority, absent])
+    cluster.settled()
+    heads.power_off(absent)
+    wait_for(lambda: majority[0].api("GET", "/heads/down").data, "the head to be down", 60)
+    cluster.add([new])
+    for head in majority:
+        heads.power_off(head)
+    heads.power_on(absent)
+    everywhere([absent, new], lambda head: "X-Stale" in head.api("GET", "/heads").headers, "no quorum", 60)
+
+    assert "no quorum" in failing(new, "cw-headctl", "leave", "--yes").stderr
+
+    for head in majority:
+        heads.power_on(head)
+    recovers(cluster)
+    assert "removed from its cluster" not in new.journal()
+    heads.shut_down_all(booted)

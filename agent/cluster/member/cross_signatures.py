@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.service import CONNECT_SPACING
+from agent.peers.head_status import is_time
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
 
@@ -83,19 +85,27 @@ class CrossSignatures:
 
         A single head that denies it does not count if another one confirms it. Two do: heads that were removed
         together still list each other. Heads that have left for another cluster count only if no head confirms it.
+        A head whose records are older than this head's join cannot know, and does not count.
         """
-        answers = (await self._ask_all(heads, heads)).values()
+        own = heads.get(self._self_uid)
+        joined = datetime.fromisoformat(own.joined) if own and own.joined and is_time(own.joined) else None
+        answers = (await self._ask_all(heads, heads, joined)).values()
         confirming = {str(answer.get("cluster")) for answer in answers if answer.get("signature")}
         denying = [str(answer.get("cluster")) for answer in answers if answer and not answer.get("signature")]
         return sum(cluster in confirming for cluster in denying) < 2 if confirming else not denying
 
-    async def _ask_all(self, uids: Collection[str], heads: Mapping[str, Head]) -> dict[str, Mapping[str, Any]]:
-        """Ask these heads, except this one, about their cluster. The answer of an unreachable head is empty."""
+    async def _ask_all(
+        self, uids: Collection[str], heads: Mapping[str, Head], joined: datetime | None = None
+    ) -> dict[str, Mapping[str, Any]]:
+        """Ask these heads, except this one, about their cluster.
+
+        An answer is empty if the head is unreachable, or if it denies this head with records from before `joined`.
+        """
         others = [uid for uid in uids if uid != self._self_uid]
-        requests = (self._ask(uid, heads[uid], number * CONNECT_SPACING) for number, uid in enumerate(others))
+        requests = (self._ask(uid, heads[uid], number * CONNECT_SPACING, joined) for number, uid in enumerate(others))
         return dict(zip(others, await asyncio.gather(*requests), strict=True))
 
-    async def _ask(self, uid: str, head: Head, delay: float) -> Mapping[str, Any]:
+    async def _ask(self, uid: str, head: Head, delay: float, joined: datetime | None) -> Mapping[str, Any]:
         if not head.url:
             return {}
         await asyncio.sleep(delay)
@@ -106,7 +116,9 @@ class CrossSignatures:
             )
         except AgentError:
             return {}
-        return answer.data if answer.status == 200 and isinstance(answer.data, dict) else {}
+        data = answer.data if answer.status == 200 and isinstance(answer.data, dict) else {}
+        may_have_missed_join = joined is not None and not data.get("signature") and answer.may_predate(joined)
+        return {} if may_have_missed_join else data
 
     def _read(self) -> dict[str, tuple[str, str]]:
         """Read the file. Drops signatures of a former CA of this head. The other heads sign again what is missing."""
