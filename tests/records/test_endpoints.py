@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
+from hypothesis import example, given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
 from agent.records.etcd.endpoints import RETRY_AFTER, Endpoints, preferred_urls
 from agent.records.etcd.messages import ListedMember
 from agent.records.etcd.tls import proxy_url
@@ -53,3 +57,14 @@ def test_a_voter_asks_its_own_member_first_and_a_learner_last() -> None:
 def test_heads_without_a_vote_share_the_voters_evenly() -> None:
     first = Counter(preferred_urls(uid, None, HEADS, MEMBERS)[0] for uid in "defghi")
     assert first == {proxy_url(f"https://{uid}"): 2 for uid in "abc"}
+
+
+@given(offering=st.sets(st.sampled_from(sorted(HEADS))), own=st.sampled_from("cde"))
+@example(offering={"b"}, own="c")
+def test_outdated_records_put_a_head_last_but_never_hide_it(offering, own):
+    """All heads leave: c last saw b as the only one with an offer, but a has kept the database."""
+    heads = {uid: head if uid in offering else replace(head, peer_url=None) for uid, head in HEADS.items()}
+    uids = {proxy_url(head.url): uid for uid, head in heads.items()}
+    asked = [uids[url] for url in preferred_urls(own, None, heads, MEMBERS)]
+    assert sorted(asked) == sorted(heads.keys() - {own})
+    assert set(asked[: len(offering - {own})]) == offering - {own}

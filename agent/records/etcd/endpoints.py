@@ -19,14 +19,16 @@ def preferred_urls(
     """Return the URLs to ask: this head's member (`own_url`), the heads with a vote, and then all others.
 
     If this head's member is a learner, it is last: a learner refuses most requests.
+
+    The records decide only the order. They may be outdated, and a head without a peer URL may hold the last member.
     """
     voters = sorted(heads.keys() & {member.name for member in members if not member.learner})
     rest = sorted(heads.keys() - voters)
     # Each head without a vote begins at another voter, so that the voters share their requests evenly.
     first = sum(uid < self_uid for uid in rest) % max(1, len(voters))
-    others = [heads[uid] for uid in (*voters[first:], *voters[:first], *rest) if uid != self_uid and heads[uid].url]
-    offering = [head for head in others if head.peer_url] or others  # While all heads leave, none has a peer URL.
-    urls = [proxy_url(head.url) for head in offering if head.url]
+    others = [heads[uid] for uid in (*voters[first:], *voters[:first], *rest) if uid != self_uid]
+    others.sort(key=lambda head: not head.peer_url)
+    urls = [proxy_url(head.url) for head in others if head.url]
     if own_url is None:
         return urls
     is_learner = any(member.learner and member.name == self_uid for member in members)
