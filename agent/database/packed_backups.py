@@ -11,10 +11,15 @@ from agent.files.file_kinds import COMPRESSED_KINDS, detect_kind
 
 def describe_non_backup(path: str, content: bytes) -> Message | None:
     """Return why the file cannot be restored, or None if it may be a backup."""
-    if content[:64].lstrip().startswith(b"{") and FORMAT.encode() in content:
-        load = ctl("database", "load", *operands(path), root=True)
-        return Message("it has saved records, and is not a backup. Use: {}", load)
-    return describe_packed(path, content, "restore")
+    return describe_saved_records(path, content) or describe_packed(path, content, "restore")
+
+
+def describe_saved_records(path: str, content: bytes) -> Message | None:
+    """Return the command that reads a file of `database save`, or None for any other file."""
+    if not (content[:64].lstrip().startswith(b"{") and FORMAT.encode() in content):
+        return None
+    load = ctl("database", "load", *operands(path), root=True)
+    return Message("it has saved records, and is not a backup. Use: {}", load)
 
 
 def describe_packed(path: str, content: bytes, verb: Literal["restore", "load"]) -> Message | None:

@@ -40,6 +40,8 @@ async def test_a_file_of_the_wrong_kind_is_refused_with_the_right_command(tmp_pa
         await head.ctl("database", "save", str(saved))
         packed.write_bytes(gzip.compress(saved.read_bytes()))
         restored = await head.ctl("database", "restore", str(saved), "--yes")
+        restored_packed = await head.ctl("database", "restore", str(packed), "--yes")
         loaded = await head.ctl("database", "load", str(packed), "--yes")
-    assert (restored.returncode, f"database load {saved}" in restored.stderr) == (ExitStatus.FAILED, True)
+    assert (restored.returncode, f"database load {saved}" in restored.stderr) == (ExitStatus.USAGE, True)
+    assert restored_packed.returncode == ExitStatus.FAILED
     assert (loaded.returncode, f"database load {packed}.unpacked" in loaded.stderr) == (ExitStatus.USAGE, True)

@@ -20,9 +20,9 @@ from agent.ctl.display.output import confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.recovery import describe_recovery, describe_source
-from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Prose, Table, Variant, Verbatim, age
-from agent.database.packed_backups import describe_non_backup
+from agent.database.packed_backups import describe_packed, describe_saved_records
 from agent.database.wire import (
     CHECK_DATABASE,
     CLEAN,
@@ -197,7 +197,10 @@ def _read_backup(path: str, doing: str) -> bytes:
         raise CliError(
             Message("cannot {}: {}. To list the backups: {}", doing, why, ctl("database", "backups"))
         ) from None
-    if problem := describe_non_backup(path, content):  # The agent would say so too, but lacks the path.
+    # The agent would refuse both too, but lacks the path. Scripts rely on the two exit statuses.
+    if problem := describe_saved_records(path, content):
+        raise CliError(Message("cannot {}: {}", doing, problem), ExitStatus.USAGE, code=InvalidValue.default_code)
+    if problem := describe_packed(path, content, "restore"):
         raise CliError(Message("cannot {}: {}", doing, problem), code=InvalidValue.default_code)
     return content
 
