@@ -82,6 +82,15 @@ async def test_a_crash_has_its_signal_although_the_service_runs_again(setting: S
     assert (line["log_level"], line["reason"]) == ("warning", "it ended with signal KILL (signal)")
 
 
+@pytest.mark.parametrize(("name", "event"), [(STEADY, "Service is down"), (SLOW, "Service state changed")])
+async def test_a_service_that_fails_at_its_start_has_a_line_with_its_state(setting, name, event):
+    setting.systemd.start(name)
+    await wait_for(lambda: setting.supervisor.unit(name).main_pid)
+    setting.systemd.kill(name)
+    await setting.first("Service failed")
+    assert [line["event"] for line in setting.lines if line.get("service_state") == "failed"] == [event]
+
+
 async def test_a_crash_loop_is_counted_in_few_lines(setting: Setting) -> None:
     for _ in range(30):
         await setting.start(STEADY)
@@ -91,6 +100,7 @@ async def test_a_crash_loop_is_counted_in_few_lines(setting: Setting) -> None:
     setting.clock.move(3600)
     await wait_for(lambda: sum(line["exits"] or 1 for line in setting.logged("Service failed")) == 30)
     assert len(setting.logged("Service failed")) < 10
+    assert len([line for line in setting.lines if "service_state" in line]) < 10
 
 
 @pytest.mark.parametrize("state", ["active", "inactive"])

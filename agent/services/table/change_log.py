@@ -19,6 +19,7 @@ log = structlog.get_logger()
 
 _SETTLE_TIME = 1.0
 """Seconds that a service must run to be logged as up. systemd calls a simple service active as soon as it forks."""
+_FAILURE_STATES = (ServiceState.FAILED, ServiceState.CRASHING)
 
 
 @dataclass(slots=True)
@@ -91,9 +92,11 @@ class StateChangeLog:
         unit = entry.unit
         row = entry.row
         is_covered = self._incidents.covers_state(unit.name)
-        if is_between_runs(unit):
+        if is_between_runs(unit) and entry.unlogged_up:
             if not is_covered:
                 _log_up(entry)  # It was stopped before it had settled.
+            elif self._is_news(row):
+                entry.needs_down_line = True
             entry.unlogged_up = None
         fields = {"unit": row.unit, "service_state": str(row.state)}
         if is_between_runs(unit) and entry.needs_down_line:
@@ -101,11 +104,15 @@ class StateChangeLog:
             log.info("Service is down", **fields, state=row.active_state, sub_state=row.sub_state, result=row.result)
         elif _is_transient(unit, row):
             return
-        elif not is_covered and entry.logged != (row.state, row.level):
+        elif entry.logged != (row.state, row.level) and (not is_covered or self._is_news(row)):
             command = entry.assessment.command
             todo = Worded(Message("run `{}`", command), str(command)) if command else None
             log.info("Service state changed", **fields, reason=Worded(Message.of(entry.assessment.reason)), todo=todo)
         entry.logged = (row.state, row.level)
+
+    def _is_news(self, row: Service) -> bool:
+        """Return whether a state gets a line beside that of an exit. Programs watch SERVICE_STATE for failures."""
+        return row.state in _FAILURE_STATES and self._incidents.should_log(row.unit, f"state {row.state}")
 
 
 def _log_up(entry: _Entry) -> None:
