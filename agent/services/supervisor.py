@@ -282,8 +282,8 @@ class Supervisor:
                 if unit is None:
                     return
                 decision = await self.restarter.decide(unit, cause)
-                if decision.type is not DecisionType.RESTART:
-                    return  # another request has changed the unit
+                if decision.type is not DecisionType.RESTART or self._units.get(name) != unit:
+                    return  # The unit has changed meanwhile. The next `run_once` decides again.
                 self.restarter.record_restart(name)
                 action = ServiceAction.RESTART if is_up(unit) else ServiceAction.START
                 timeout = self._live.config.services.timeout
@@ -294,9 +294,7 @@ class Supervisor:
         if result.result is ActionStatus.DONE:
             if is_logged:  # In a crash loop, a start proves nothing.
                 log.info("Unit started again", unit=name, took=result.took)
-        elif result.result is ActionStatus.SKIPPED and action is ServiceAction.RESTART:
-            self.restarter.stop_awaiting_job(name)
-        else:
+        elif result.result is not ActionStatus.SKIPPED or action is ServiceAction.START:
             self.states.start_errors[name] = result.explanation or str(result.result)
             if self._incidents.should_log(name, str(result.detail)):
                 reason = Worded(Message.of(result.explanation)) if result.detail else None

@@ -168,3 +168,18 @@ def test_a_ca_that_the_system_trusts_is_accepted(head: Head) -> None:
     failed(head, "tls")
     head.run("sh", "-c", "cat /srv/ca.pem >> /etc/ssl/certs/ca-certificates.crt")
     wait_for(lambda: finding(head, "tls") is None, "the check to pass", 60)
+
+
+def test_restarts_for_a_check_do_not_count_towards_the_start_limit(head, units):
+    """At the limit, systemd ran OnFailure=, and a unit that required the service stayed down."""
+    units.add("page", "ExecStart=/bin/touch /run/paged", load=False)
+    limit = "StartLimitIntervalSec=1h\nStartLimitBurst=1\nOnFailure=page.service"
+    name = units.run("clusterware-limited", unit=limit)
+    units.run("accounting", unit=f"Requires={name}.service\nAfter={name}.service")
+    pid = units.pid(name)
+    head.write(CONFIG, head.path(CONFIG).read_text() + section("limited", "tcp = localhost:9002\nrestart = yes"))
+    head.reload_agent()
+    units.wait_restarted(name, pid)
+    units.wait_restarted(name, units.pid(name))
+    assert not head.path("/run/paged").exists()
+    units.wait("accounting", "active")

@@ -196,6 +196,47 @@ async def test_a_restart_by_the_agent_undoes_no_stop(setting, denied):
     assert setting.supervisor.unit(ONE).active_state == "inactive"
 
 
+async def restart_for_the_check(setting):
+    """Let the check fail until the agent has tried one restart."""
+    setting.attempt = HANGS
+    setting.configure(one=replace(CHECK, restart=True))
+    await wait_for(lambda: ONE in setting.supervisor.restarter._down_since)
+    setting.clock.move(10)
+    setting.supervisor.restarter.wake.set()
+    await wait_for(lambda: "TryRestartUnit" in setting.systemd.calls)
+    await wait_for(lambda: not setting.supervisor.restarter.is_restarting(ONE))
+    setting.attempt = ProbeResult()
+
+
+@pytest.mark.parametrize("call", ["ResetFailedUnit", "TryRestartUnit"])
+async def test_a_service_that_crashes_as_its_restart_begins_does_not_stay_down(setting, call):
+    setting.systemd.before[call] = lambda: setting.systemd.kill(ONE)
+    await restart_for_the_check(setting)
+    assert setting.supervisor.unit(ONE).has_ended
+    setting.clock.move(20)
+    setting.supervisor.restarter.wake.set()
+    await wait_for(lambda: setting.supervisor.unit(ONE).is_active)
+
+
+async def test_a_service_that_is_stopped_as_its_restart_begins_stays_down(setting):
+    setting.systemd.before["ResetFailedUnit"] = lambda: setting.systemd.stop(ONE)
+    await restart_for_the_check(setting)
+    setting.clock.move(3600)
+    await setting.supervisor.restarter.run_once(setting.supervisor.table.units)
+    assert ONE not in setting.supervisor.restarter.decisions
+    assert setting.supervisor.unit(ONE).active_state == "inactive"
+
+
+async def test_a_refused_restart_does_not_undo_a_later_clean_exit(setting):
+    setting.systemd.denied = {("TryRestartUnit", ONE), ("RestartUnit", ONE)}
+    await restart_for_the_check(setting)
+    setting.systemd.exit(ONE)
+    await wait_for(lambda: setting.supervisor.unit(ONE).has_ended)
+    setting.clock.move(3600)
+    await setting.supervisor.restarter.run_once(setting.supervisor.table.units)
+    assert ONE not in setting.supervisor.restarter.decisions
+
+
 async def test_a_refused_restart_is_remembered(setting: Setting) -> None:
     setting.systemd.denied = {("TryRestartUnit", ONE), ("RestartUnit", ONE)}
     setting.attempt = HANGS

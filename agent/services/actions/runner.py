@@ -196,8 +196,8 @@ class ActionRunner:
         return _Verdict(ActionStatus.DONE, Message.join("; ", filter(None, (effects, propagation.note))), services)
 
     async def _submit(self, verb: JobType, unit: str, timeout: float, *, replace: bool) -> str:
-        if verb in (JobType.START, JobType.RESTART):
-            # Reset the start counter: StartLimitBurst= is no limit for requests.
+        if verb in (JobType.START, JobType.RESTART, JobType.TRY_RESTART):
+            # Reset the start counter: StartLimitBurst= is no limit for requests, and the restart policy has its own.
             with suppress(Forbidden, DependencyFailed):  # The job fails for the same reason, with a better message.
                 await self._manager.reset_failed(unit, timeout)
         return await self._manager.run_job(verb, unit, timeout, replace=replace)
@@ -205,16 +205,13 @@ class ActionRunner:
     async def _restart_if_running(self, unit: str, timeout: float, before: UnitDetails) -> str | None:
         """Restart a unit without undoing a stop. Returns the job's result, or None if the unit had stopped."""
         try:
-            # No reset comes first: a unit that has just crashed would then look stopped, and stay down.
-            result = await self._manager.run_job(JobType.TRY_RESTART, unit, timeout, replace=False)
+            result = await self._submit(JobType.TRY_RESTART, unit, timeout, replace=False)
         except Forbidden:  # The polkit rule of 0.6.0 lacks this verb, until `cw-headctl config apply`.
             now = self._find(unit)
             if now is None or not now.is_active:
                 return None
             return await self._submit(JobType.RESTART, unit, timeout, replace=False)
         now = self._find(unit) or Unit(unit)
-        if result == "failed" and now.result == "start-limit-hit":
-            return await self._submit(JobType.START, unit, timeout, replace=False)
         if result != "done" or now.is_active:
             return result
         # systemd also calls the job done if it had nothing to do.

@@ -73,7 +73,8 @@ class Restarter:
         self._restarting: set[str] = set()
         self._awaiting_job: set[str] = set()
         """Units whose restart has begun, until a job ends. A restart first resets the failure: if it gets no
-        further, the unit looks as if somebody had stopped it."""
+        further, the unit looks as if somebody had stopped it. So does a unit that crashes just before the reset.
+        A real stop is a job."""
         self._wake_timer: asyncio.TimerHandle | None = None
         self.pauses = RestartPauses(live, clock, saved)
         self.dependency_failures = DependencyFailures(manager, saved)
@@ -95,9 +96,10 @@ class Restarter:
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Handle a new or changed unit."""
-        if not unit.has_ended:
+        was_down = old is None or old.has_ended
+        if not unit.has_ended and (was_down or unit.job_id):
             self._awaiting_job.discard(unit.name)
-        if unit.active_state == "failed" or unit.name in self._awaiting_job:
+        if unit.active_state == "failed" or (unit.has_ended and unit.name in self._awaiting_job):
             self._down_since.setdefault(unit.name, self._clock.monotonic())
         else:
             self._down_since.pop(unit.name, None)
@@ -110,16 +112,16 @@ class Restarter:
 
     def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
         """Handle the end of a job of systemd, whoever has asked for it."""
-        self.stop_awaiting_job(name)
+        self._stop_awaiting_job(name)
         self.dependency_failures.on_job_ended(name, result, unit)
         self.wake.set()
 
     def on_disconnected(self) -> None:
         """Handle the loss of systemd's signals. An operator may stop a unit unnoticed now."""
         for name in list(self._awaiting_job):
-            self.stop_awaiting_job(name)
+            self._stop_awaiting_job(name)
 
-    def stop_awaiting_job(self, name: str) -> None:
+    def _stop_awaiting_job(self, name: str) -> None:
         """Expect no job for a restart that has begun. If the unit is inactive, it then counts as stopped."""
         unit = self._find(name)
         if name in self._awaiting_job and unit is not None and unit.active_state == "inactive":
@@ -130,6 +132,8 @@ class Restarter:
     def on_restart_finished(self, name: str) -> None:
         """Handle the end of a restart."""
         self._restarting.discard(name)
+        if (unit := self._find(name)) is not None and unit.is_active:
+            self._awaiting_job.discard(name)  # The restart may have been refused, and then no job follows.
         self.wake_within(DECISION_DELAY)
 
     def forget(self, name: str) -> None:

@@ -54,6 +54,8 @@ class FakeSystemd:
         self._held: list[Message] | None = None
         self.calls: list[str] = []
         """The methods that were called, in order."""
+        self.before: dict[str, Callable[[], object]] = {}
+        """What happens just before the next call of a method."""
         self.state = "running"
         """SystemState."""
         self.version = "252.39-1~deb12u1"
@@ -198,6 +200,7 @@ class FakeSystemd:
             if message.interface == PROPERTIES and message.member == "Get":
                 return Message.new_method_return(message, "v", [self._get(message.path, message.body[1])])
             self.calls.append(message.member)
+            self.before.pop(message.member, lambda: None)()
             method: Callable[..., tuple[str, list[Any]]] = getattr(self, f"_call_{message.member}")
             signature, body = method(message.sender, *message.body)
             if (work := self.next.pop(message.member, None)) is not None:
