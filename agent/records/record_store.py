@@ -116,8 +116,14 @@ class RecordStore(Protocol):
     async def settle_commits(self) -> None:
         """Decide the failed commits of this process: one that reads do not show afterwards never takes effect.
 
-        Call this before the read that allows a deletion. It writes only if a commit is in doubt.
+        Call this before the read that allows a deletion. It writes only if a commit is in doubt. If SQLite cannot
+        write, the commits stay in doubt, and the caller must keep the files of `unsettled_references`.
         """
+        ...
+
+    @property
+    def unsettled_references(self) -> Set[str]:
+        """The names of files in the failed commits that `settle_commits` could not decide."""
         ...
 
     def on_change(self, callback: Callable[[frozenset[Kind]], None]) -> None:

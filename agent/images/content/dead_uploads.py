@@ -101,6 +101,8 @@ class DeadUploadSweeper:
             raise Unavailable("the database has no quorum", code="no-quorum")
         if is_decided:
             await self._store.settle_commits()
+        if filename in self._store.unsettled_references:
+            return False
         if filename in await self._store.list_references() or filename in await self._list_released():
             await self._remove(mark)
             return True

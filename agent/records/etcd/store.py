@@ -182,6 +182,11 @@ class EtcdStore:
         await self._committer.settle()
         self._require_quorum()  # The cache may have fallen behind.
 
+    @property
+    def unsettled_references(self) -> frozenset[str]:
+        """Empty: `settle_commits` decides all commits, or raises."""
+        return frozenset()
+
     async def _flush(self) -> None:
         try:
             if self._must_flush():

@@ -34,7 +34,7 @@ _DAMAGE_CODES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 _REASONS = {
     sqlite3.SQLITE_BUSY: "another program holds its lock",
     sqlite3.SQLITE_LOCKED: "another program holds its lock",
-    sqlite3.SQLITE_IOERR: "the disk reports an error",
+    sqlite3.SQLITE_IOERR: "the disk reports an error, or a quota is exhausted",
     sqlite3.SQLITE_READONLY: "it cannot be written: check the owner, the mode and the mount",
     sqlite3.SQLITE_CANTOPEN: "it cannot be opened: check the directory, its owner and its mode",
     sqlite3.SQLITE_PERM: "access is denied: check the owner and the mode",

@@ -38,6 +38,7 @@ class MemoryStore:
     full: bool = False
     work: dict[str, int] = field(default_factory=dict)
     revision: int = 0
+    unsettled_references: frozenset[str] = frozenset()
     gate: CommitGate = field(default_factory=CommitGate)
     _rows: dict[Key, _Row] = field(default_factory=dict)
     _callbacks: list[Callable[[frozenset[Kind]], None]] = field(default_factory=list)

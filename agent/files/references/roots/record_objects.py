@@ -20,6 +20,8 @@ from agent.files.unused_rules import effective_min_age
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import ETCD, RecordStore
 
+_UNSETTLED = "a failed write refers to it, and may still take effect. It is kept until the database can be written"
+
 
 class RecordObjects:
     """`ObjectSource` over the agent's own records. `has_reliable_leases` is about this head's store."""
@@ -46,7 +48,7 @@ class RecordObjects:
         return await self._store.list_references()
 
     async def list_released(self) -> dict[str, str]:
-        """Return the names that objects had a short time ago, or before a backup was restored.
+        """Return the names that objects had a short time ago or before a restore, or may get by a failed write.
 
         Raises Unavailable if a backup replaced a database whose names could not be read.
         """
@@ -81,7 +83,7 @@ class RecordObjects:
             names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
         for release, link in held.items():
             names |= dict.fromkeys((*release.names, link.path), hold_reason(link))
-        return names
+        return dict.fromkeys(self._store.unsettled_references, _UNSETTLED) | names
 
     async def list_objects(self, *, cached: bool = False) -> list[Record]:
         """Return all images, boot configurations and repositories."""
