@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, decode_text, normalize_uid
 from agent.config import ini
+from agent.config.auto_file import AUTO_KEYS, AUTO_PATH, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
@@ -58,13 +59,24 @@ class LiveConfig:
     mode: Mode = field(default_factory=Mode)
 
 
-def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None = None) -> Config:
+def load(
+    path: Path, environ: Mapping[str, str] | None = None, text: str | None = None, auto: AutoValues | None = None
+) -> Config:
     """Load and check the configuration. Raises ConfigError.
 
-    `environ` has the directory of the systemd credentials (default: os.environ). `text` is used instead of the file.
+    `environ` has the directory of the systemd credentials (default: os.environ). `text` is used instead of the file,
+    and `auto` instead of head-agent.auto.ini.
     """
     env = os.environ if environ is None else environ
     given, doubts = _parse_file(path, read_text(path) if text is None else text)
+    if auto is None:
+        has_all_keys = len(_select_auto_keys(given)) == len(AUTO_KEYS)
+        auto = {} if has_all_keys else read_auto()
+    for key in auto.keys() & {SSH_KEY, CLIENT_PORT}:
+        section, name = key.split(".")
+        where = str(AUTO_PATH)
+        value = _parse_value(_kind_of(section, name, where), auto[key], where, key)
+        given.setdefault(section, {}).setdefault(name, (where, value))
     config = _build_config(given)
     origins = {f"{section}.{name}": where for section in given for name, (where, _) in given[section].items() if name}
     head, files = config.head, config.files
@@ -76,6 +88,9 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
         if not uid and text is None and not path.exists():
             uid, stores = saved_uid(config.state.directory), [files.root]  # The default store is the platform's.
             origins["head.uid"] = str(config.state.directory / UID_FILE)
+        elif HEAD_UID in auto and (not uid or auto[HEAD_UID] == saved_uid(config.state.directory)):
+            uid = auto[HEAD_UID]  # A head that has run keeps its uid when the platform is installed later.
+            origins[HEAD_UID] = str(AUTO_PATH)
         if not uid:
             raise UidMissing(
                 Message(
@@ -106,6 +121,23 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     _check_boot_directory(config, path)
     _check_heartbeat(config, path)
     return config
+
+
+def read_auto() -> dict[str, str]:
+    """Return the values of head-agent.auto.ini, which need not exist. Raises ConfigError."""
+    parsed, _ = _parse_file(AUTO_PATH, read_text(AUTO_PATH))
+    return _select_auto_keys(parsed)
+
+
+def find_auto_keys(path: Path, text: str) -> dict[str, str]:
+    """Return the values that the site's configuration has for the keys of head-agent.auto.ini. Raises ConfigError."""
+    parsed, _ = _parse_file(path, text)
+    return _select_auto_keys(parsed)
+
+
+def _select_auto_keys(parsed: ParsedFile) -> dict[str, str]:
+    values = {f"{section}.{name}": value for section in parsed for name, (_, value) in parsed[section].items()}
+    return {key: str(values[key]) for key in AUTO_KEYS if values.get(key)}
 
 
 def _platform_stores(base: BaseIni | None, key: str, origin: str) -> tuple[list[Path], str]:
@@ -360,7 +392,7 @@ def read_text(path: Path) -> str:
     try:
         return decode_text(path.read_bytes())
     except FileNotFoundError:
-        if path == CONFIG_PATH:
+        if path in (CONFIG_PATH, AUTO_PATH):
             return ""
         raise ConfigError(f"{path}: does not exist") from None
     except (OSError, UnicodeDecodeError) as err:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from agent.base.advice import Message, command
+from agent.config.auto_file import AUTO_PATH
 from agent.config.loader import CONFIG_PATH, ConfigError
 
 _SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
@@ -31,7 +32,7 @@ def closed_parent(path: Path, account: pwd.struct_passwd, *more_groups: int) -> 
 
 
 def check_readable(path: Path, user: str) -> None:
-    """Check that `user` can read the configuration file of the service. Raises ConfigError with the command to run.
+    """Check that `user` can read the service's configuration files. Raises ConfigError with the command to run.
 
     Does nothing if the caller is not root, if the user does not exist, and for any other file.
     """
@@ -39,8 +40,14 @@ def check_readable(path: Path, user: str) -> None:
         account = pwd.getpwnam(user)
     except KeyError:
         return
-    if os.geteuid() != 0 or path != CONFIG_PATH or not path.exists():
+    if os.geteuid() != 0 or path != CONFIG_PATH:
         return
+    for file in filter(Path.exists, (CONFIG_PATH, AUTO_PATH)):
+        _check_file(file, account)
+
+
+def _check_file(path: Path, account: pwd.struct_passwd) -> None:
+    user = account.pw_name
     if problem := sandbox_problem(path):
         raise ConfigError(f"{path}: {problem}. Replace the link by a copy")
     path, closed = path.resolve(), closed_parent(path, account)

@@ -105,6 +105,12 @@ def read_allowed_units() -> list[str] | None:
     return next((line.removeprefix(_ALLOWED).split() for line in lines if line.startswith(_ALLOWED)), None)
 
 
+def read_ssh_key_path() -> str | None:
+    """Return the path of the key that systemd hands to the agent. None if there is no drop-in. Blocks."""
+    found = re.search("(?m)^LoadCredential=ssh_host_key:(.+)$", read_drop_ins()[SERVICE_UNIT] or "")
+    return found[1].replace("%%", "%") if found else None
+
+
 def without_allowed_units(text: str) -> str:
     """Return a file without the list of allowed units. A change of that list needs no restart."""
     return re.sub(f"(?m)^{_ALLOWED}.*\n", "", text)

@@ -154,6 +154,8 @@ exit $status
 %preun
 if [ $1 -eq 0 ]; then
     systemctl --no-reload disable --now %{name}.socket %{name}.service %{name}-etcd.service 2> /dev/null || :
+    # Not a %%ghost file: going back to a version without it would delete the values to copy.
+    rm -f /etc/%{name}/head-agent.auto.ini
 fi
 
 %postun

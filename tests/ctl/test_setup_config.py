@@ -19,7 +19,7 @@ from tests.support.ctl.running import ONE, TWO
 def edit(directory: Path, *, yes: bool = False, **options: str) -> str:
     unset = dict.fromkeys(("uid", "store", "boot", "services", "platform_url"))
     text = f"[head]\nuid = {ONE}\n[state]\ndirectory = {directory}\n[services]\npatterns = httpd\n"
-    return _edit_config(Namespace(yes=yes, **unset | options), directory / "head-agent.ini", text)
+    return _edit_config(Namespace(yes=yes, **unset | options), directory / "head-agent.ini", text, {})[0]
 
 
 @pytest.fixture(autouse=True)
@@ -71,7 +71,8 @@ def edit_beside(directory, base_ini, **options):
     (directory / "base.ini").write_text(base_ini)
     unset = dict.fromkeys(("yes", "uid", "store", "boot", "services", "platform_url"))
     path = directory / "head-agent.ini"
-    return load(path, {}, _edit_config(Namespace(**unset | options), path, f"[head]\nbase_ini = {directory}/base.ini"))
+    text, auto = _edit_config(Namespace(**unset | options), path, f"[head]\nbase_ini = {directory}/base.ini", {})
+    return load(path, {}, text, auto)
 
 
 @pytest.mark.parametrize(("stdin", "yes"), [(io.StringIO, False), (Keyboard, True)])
@@ -102,3 +103,11 @@ def test_known_values_cause_no_warning(tmp_path, capsys):
     edit_beside(tmp_path, OTHER_KEYS, uid=ONE, store="/srv/ours")
     edit_beside(tmp_path, f"{OTHER_KEYS}head.uid = {ONE}\nstorage.path = /srv/theirs\n")
     assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize(("has_run_as", "uid"), [(ONE, ONE), ("", TWO), (TWO, TWO)])
+def test_a_chosen_uid_wins_over_a_later_platform_only_on_the_head_that_has_it(tmp_path, has_run_as, uid):
+    (tmp_path / "base.ini").write_text(f"head.uid = {TWO}\n")
+    (tmp_path / "uid").write_text(has_run_as)
+    text = f"[head]\nbase_ini = {tmp_path}/base.ini\n[state]\ndirectory = {tmp_path}\n"
+    assert load(tmp_path / "head-agent.ini", {}, text, {"head.uid": ONE}).head.uid == uid

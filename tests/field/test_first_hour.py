@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.head import CONFIG, UNIT, wait_for
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -44,7 +44,7 @@ def test_one_command_without_questions_sets_a_head_up(new: Head) -> None:
     again = new.run(*command).stdout
 
     assert new.path(CONFIG).read_text() == before
-    assert uid in before
+    assert uid in new.path(AUTO_CONFIG).read_text()
     assert "Wrote" not in again
     assert "Ran" not in again
 
@@ -172,7 +172,7 @@ def test_a_head_keeps_its_uid_when_the_configuration_is_lost(head: Head) -> None
     """`setup` invented another uid, which the head's certificate and its cluster did not know."""
     before, uid = head.path(CONFIG).read_text(), head.api("GET", "/head/peerurl").data["uid"]
     try:
-        head.write(CONFIG, before.replace(uid, "f" * 32))
+        head.write(CONFIG, f"{before}[head]\nuid = {'f' * 32}\n")
         assert f"Set [head] uid = {uid}" in head.run("cw-headctl", "config", "check", check=False).stdout
         head.write(CONFIG, before.replace("[files]\n", "[files]\nkeep = rescue*\n"))
         head.run("cw-headctl", "setup")
@@ -183,7 +183,7 @@ def test_a_head_keeps_its_uid_when_the_configuration_is_lost(head: Head) -> None
         assert head.api("GET", "/head/peerurl").data["uid"] == uid
         assert head.api("GET", "/head/files/unused").body["code"] == "references-unknown"
         assert "all well" in head.run("cw-headctl", "setup", "--store", head.store).stdout
-        assert uid in head.path(CONFIG).read_text()
+        assert uid in head.path(AUTO_CONFIG).read_text()
     finally:
         head.write(CONFIG, before)
 

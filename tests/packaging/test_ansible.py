@@ -11,9 +11,10 @@ import textwrap
 
 import pytest
 
-from tests.support.booted.installing import platform
+from tests.support.booted.installing import platform, use_fips_host_key
 from tests.support.documents import ROOT
-from tests.support.heads.head import UNIT
+from tests.support.heads.cluster import ETCD, Cluster
+from tests.support.heads.head import UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -60,9 +61,10 @@ def count_changes(directory):
 
 
 def describe(head):
-    """Return what a change would show in: the agent's run, the cluster, and the tokens."""
+    """Return what a change would show in: the runs of the agent and of etcd, the cluster, and the tokens."""
     info = head.api("GET", "/head/peerurl").data
-    return info["run"], info["cluster"], json.loads(head.run("cw-headctl", "token", "ls", "--json").stdout)
+    tokens = json.loads(head.run("cw-headctl", "token", "ls", "--json").stdout)
+    return info["run"], head.show(ETCD, "MainPID"), info["cluster"], tokens
 
 
 @pytest.fixture
@@ -76,24 +78,26 @@ def three(bare):
     bare.shut_down_all(heads)
 
 
-def test_the_playbook_forms_a_cluster_and_a_second_run_changes_nothing(three, current, tmp_path):
+def test_the_playbook_forms_a_cluster_and_a_second_run_changes_nothing(bare, three, current, tmp_path):
     platform(three[1])  # On this head, the package starts the agent. The others get a uid from `setup`.
+    use_fips_host_key(three[2])
     (tmp_path / "inventory").write_text(block("ini"))
     (tmp_path / "heads.yml").write_text(block("yaml"))
     (tmp_path / current.name).symlink_to(current)
     write_ssh(tmp_path / "ssh", three)
 
-    assert count_changes(tmp_path) == [4, 6, 6]
+    assert count_changes(tmp_path) == [5, 7, 7]
 
     for head in three:
         assert [one["state"] for one in head.api("GET", "/heads").data.values()] == ["up"] * 3
         assert not TOKEN.search(head.run("journalctl", "--all", "--output=export").stdout)
+    wait_for(lambda: Cluster(bare, three).voters() == 3 and all(head.processes(ETCD) for head in three), "etcd", 60)
     before = [describe(head) for head in three]
 
     assert count_changes(tmp_path) == [0, 0, 0]
 
     assert [describe(head) for head in three] == before
-    join = three[0].run("cw-headctl", "token", "--join").stdout.strip()
+    join = three[2].run("cw-headctl", "token", "--join").stdout.strip()
     assert json.loads(three[1].run("sh", "-c", f"{join} --json").stdout)["changed"] is False
     three[1].systemctl("disable", UNIT)
     assert [json.loads(three[1].run("cw-headctl", "setup", "--json").stdout)["changed"] for _ in "12"] == [True, False]

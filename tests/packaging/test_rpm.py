@@ -17,7 +17,7 @@ from tests.support.booted import rhel
 from tests.support.booted.installing import NAME, TIMEOUT, active, answering, dpkg, enabled, platform, put
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import PORT, STATE, Cluster
-from tests.support.heads.head import CONFIG, SOCKET, UNIT, Done, wait_for
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, SOCKET, UNIT, Done, wait_for
 from tests.support.heads.layers import CHECKOUT
 
 pytestmark = [
@@ -78,7 +78,8 @@ def test_the_rpm_from_its_installation_to_its_removal(
     head.write(CONFIG, SETTINGS)
     head.run("cw-headctl", "setup", "--yes")
     configured = head.path(CONFIG).read_text()
-    assert configured == f"{SETTINGS}\n[etcd]\nclient_port = 22391\n"
+    assert configured == SETTINGS
+    assert "client_port = 22391" in head.path(AUTO_CONFIG).read_text()
     assert answering(head) == __version__
     check_the_libraries_are_those_of_rhel(head)
 
@@ -99,6 +100,7 @@ def test_the_rpm_from_its_installation_to_its_removal(
 
     rpm(head, "--erase", NAME)
     assert not head.path(SOCKET).exists()
+    assert not head.path(AUTO_CONFIG).exists()
     assert head.systemctl("list-units", "--all", "--no-legend", f"{NAME}*") == ""
     assert find_system_files(head) == ""
     assert head.run("find", "/usr/lib", "/usr/libexec", "-maxdepth", "1", "-name", NAME).stdout == ""

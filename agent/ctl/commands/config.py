@@ -7,6 +7,7 @@ import subprocess
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
@@ -18,13 +19,16 @@ from agent.base import file_presence
 from agent.base.advice import Command, Message, Text, ctl, systemctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
+from agent.base.forms import FormError
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, load, system_files
+from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues, render_auto
 from agent.config.description import Setting, describe
+from agent.config.loader import find_auto_keys, read_auto, read_text
 from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
-from agent.ctl.host import pip_setup, storage_directories
+from agent.ctl.host import host_settings, pip_setup, storage_directories
 from agent.ctl.host.applied_config import (
     describe_differences,
     find_differences,
@@ -109,7 +113,8 @@ def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[Text]:
     for one in written:
         old = used.get((one["section"], one["key"]), {"value": "", "origin": ""})
         # Only root can read base.ini, so values from there are not compared.
-        if old["value"] != one["value"] and f"{path}:" in f"{old['origin']} {one['origin']}":
+        is_comparable = any(side["origin"].startswith((f"{path}:", str(AUTO_PATH))) for side in (old, one))
+        if old["value"] != one["value"] and is_comparable:
             lines.append(f"Not active yet: [{one['section']}] {one['key']} = {one['value']}")
     return [*lines, Message("To see how to activate them: {}", ctl("status"))] if lines else []
 
@@ -133,8 +138,10 @@ def check(arguments: Namespace) -> CommandResult:
 
 def apply(arguments: Namespace) -> CommandResult:
     """Write the files that depend on the configuration. Degraded if something is left to do."""
-    config = load_config(Path(arguments.config))
-    written = write_files(config)
+    path = Path(arguments.config)
+    auto = find_values_in_use(arguments.agent, load_config(path))
+    config = load_config(path, auto)
+    written = write_files(path, config, auto)
     problems = storage_directories.find_problems(config)
     pending = find_pending(arguments.agent, written.units, has_new_code=written.has_new_code)
     todo = [*(find_fix(finding) or finding.advice for finding in pending), *problems]
@@ -148,11 +155,44 @@ def apply(arguments: Namespace) -> CommandResult:
     return CommandResult(data, lines=lines, exit_status=degraded_if(problems), changed=bool(written.done))
 
 
-def write_files(config: Config) -> WrittenFiles:
-    """Create the directories, and write the files that differ from the configuration. Raises CliError."""
+def find_values_in_use(agent: AgentEndpoint, config: Config) -> dict[str, str]:
+    """Return the values that stay for the keys of head-agent.auto.ini, unless the site sets them. Raises CliError."""
+    try:
+        stored = read_auto()
+    except ConfigError as err:
+        raise CliError(err.message) from None
+    return host_settings.find_values_in_use(config, stored, partial(_ask_for_client_port, agent))
+
+
+def _ask_for_client_port(agent: AgentEndpoint) -> str | None:
+    if is_active(system_files.SERVICE_UNIT):  # A request would start it.
+        with suppress(CliError):
+            for setting in request(agent, SHOW_CONFIG, doing="ask the agent").data:
+                if (setting["section"], setting["key"]) == ("etcd", "client_port"):
+                    return setting["value"]
+    return None
+
+
+def _write_auto_file(config_path: Path, config: Config, auto: AutoValues) -> list[str]:
+    """Store the site's values of these keys too, so that they stay if the keys disappear. Returns the changes."""
+    values = {**auto, **find_auto_keys(config_path, read_text(config_path))}
+    if values.get(HEAD_UID) != config.head.uid:
+        values.pop(HEAD_UID, None)
+    if values == read_auto():
+        return []
+    replace_file(AUTO_PATH, render_auto(values))
+    return [f"Wrote {AUTO_PATH}"]
+
+
+def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenFiles:
+    """Create the directories, and write the files that differ from the configuration. Raises CliError.
+
+    `config` was loaded from `config_path` and `auto`.
+    """
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     done: list[str] = []
     try:
+        done += _write_auto_file(config_path, config, auto)
         done += storage_directories.create_directories(config)
         changed = find_differences(config)
         group = system_files.store_group_id(config.files.root)
@@ -162,7 +202,7 @@ def write_files(config: Config) -> WrittenFiles:
             done.append(f"Wrote {path}")
         taken_over = [] if IS_PIP else pip_setup.give_way()
         done += taken_over
-    except (OSError, LookupError, CliError) as err:
+    except (OSError, LookupError, CliError, ConfigError, FormError) as err:
         uid = config.head.uid
         why = Message.of(f"{err.filename}: {err.strerror}" if isinstance(err, OSError) else err)
         if isinstance(err, LookupError):

@@ -15,7 +15,9 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, normalize_uid
 from agent.base.installation import IS_PIP
 from agent.base.options import CommaList
-from agent.config import Config, ConfigError, StateConfig, load, system_files
+from agent.config import Config, ConfigError, load, system_files
+from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues
+from agent.config.description import describe
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys
@@ -85,20 +87,25 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     """Add a line to `done` for each change."""
     path = Path(arguments.config)
     before = _read_config_text(path)
-    text = _edit_config(arguments, path, before)
-    chosen = host_settings.choose_settings(_parse_config(path, text))
-    for setting in chosen:
-        text = set_key(text, setting.section, setting.key, setting.value)
+    draft = _parse_config(path, before, {HEAD_UID: uuid4().hex})  # A new head has no uid yet.
+    auto = config_command.find_values_in_use(arguments.agent, draft)
+    has_run = bool(saved_uid(draft.state.directory))
+    if not has_run and (arguments.uid or not file_presence.exists(path)):
+        auto.pop(HEAD_UID, None)  # The machine was reset, or is a clone.
+    text, auto = _edit_config(arguments, path, before, auto)
+    edited = _parse_config(path, text, auto)
+    chosen = host_settings.choose_settings(edited)
+    auto |= {f"{setting.section}.{setting.key}": setting.value for setting in chosen}
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
         pip_setup.create_accounts()
     if not file_presence.exists(path) or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
-        done += [f"Set [{section}] {key} = {value}: {reason}" for section, key, value, reason in chosen]
-    config = load_config(path)
-    warnings = format_warnings(config)
-    written = config_command.write_files(config)
+    config = load_config(path, auto)
+    warnings = [*_describe_kept(edited), *format_warnings(config)]
+    written = config_command.write_files(path, config, auto)
+    done += [f"Set [{section}] {key} = {value}: {reason}" for section, key, value, reason in chosen]
     done += written.done
     has_new_code = written.has_new_code
     if IS_PIP and (installed := pip_setup.install()):
@@ -134,6 +141,12 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     )
 
 
+def _describe_kept(config: Config) -> list[str]:
+    """Name the values that are neither the site's nor the defaults. Whoever removes a key may expect its default."""
+    kept = [setting for setting in describe(config) if setting["origin"] == str(AUTO_PATH) and setting["key"] != "uid"]
+    return ["Kept [{section}] {key} = {value} in {origin}".format_map(setting) for setting in kept]
+
+
 def _remove(arguments: Namespace) -> CommandResult:
     """Undo the setup of an installation by pip. The configuration, the keys, the records and the store stay."""
     if any(getattr(arguments, option) is not None for option in _OPTION_KEYS):
@@ -159,16 +172,24 @@ def _remove(arguments: Namespace) -> CommandResult:
     return CommandResult({"done": done, "findings": []}, lines=[*done, kept], changed=True)
 
 
-def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
-    """Return the configuration with the given values. Ask for missing ones, and before a value is replaced."""
-    before, given = text, {option: getattr(arguments, option) for option in _OPTION_KEYS}
+def _edit_config(arguments: Namespace, path: Path, text: str, auto: dict[str, str]) -> tuple[str, dict[str, str]]:
+    """Return the configuration with the given values, and `auto` with a uid if the head has none.
+
+    Asks for missing values, and before a value is replaced.
+    """
+    before = text
+    given = {option: getattr(arguments, option) for option in _OPTION_KEYS}
     can_ask = sys.stdin.isatty() and not arguments.yes
-    text = _resolve_platform_keys(arguments, path, text, can_ask=can_ask)
+    text = _resolve_platform_keys(arguments, path, text, auto, can_ask=can_ask)
+    unknown = []
     try:
-        config, unknown = _parse_config(path, text), []
+        config = _parse_config(path, text, auto)
     except UidMissing:
-        given["uid"] = given["uid"] or saved_uid(StateConfig().directory) or uuid4().hex
-        config, unknown = _parse_config(path, _set_option(text, "uid", given["uid"])), ["store", "services"]
+        new_uid = uuid4().hex
+        state = _parse_config(path, text, {HEAD_UID: new_uid}).state.directory
+        auto = auto | {HEAD_UID: given["uid"] or saved_uid(state) or new_uid}
+        config = _parse_config(path, text, auto)
+        unknown = ["store", "services"]
     if config.needs_platform_url and not given["store"]:
         unknown.append("platform_url")
     if can_ask:
@@ -180,23 +201,23 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     for option, value in given.items():
         if value is not None:
             text = _set_option(text, option, value)
-    if problem := system_files.find_unusable_value(_parse_config(path, text)):
+    if problem := system_files.find_unusable_value(_parse_config(path, text, auto)):
         raise CliError(f"{path}: {problem}")
     old, new = before.splitlines(), text.splitlines()
     removed = [f"- {line}" for line in old if line not in new]
     if removed:
         lines = [f"In {path}:", *removed, *(f"+ {line}" for line in new if line not in old)]
         confirm(arguments, "replace these values", CommandResult(None, lines=lines))
-    return text
+    return text, auto
 
 
-def _resolve_platform_keys(arguments: Namespace, path: Path, text: str, *, can_ask: bool) -> str:
+def _resolve_platform_keys(arguments: Namespace, path: Path, text: str, auto: AutoValues, *, can_ask: bool) -> str:
     """Warn of each value that only base.ini could give, and does not. Return the configuration with the answers."""
     try:
-        config = _parse_config(path, text)
+        config = _parse_config(path, text, auto)
     except UidMissing:
-        config = _parse_config(path, _set_option(text, "uid", uuid4().hex))  # Only to read the other keys.
-        if not (arguments.uid or saved_uid(StateConfig().directory)):
+        config = _parse_config(path, text, {HEAD_UID: uuid4().hex})  # Only to read the other keys.
+        if not (arguments.uid or saved_uid(config.state.directory)):
             text = platform_keys.resolve_missing(platform_keys.UID, config, text, can_ask=can_ask)
     if not arguments.store and "files.root" not in config.origins:
         text = platform_keys.resolve_missing(platform_keys.STORE, config, text, can_ask=can_ask)
@@ -218,9 +239,9 @@ def _set_option(text: str, option: str, value: str) -> str:
         raise CliError(f"cannot use --{option.replace('_', '-')}: {err}", ExitStatus.USAGE) from None
 
 
-def _parse_config(path: Path, text: str) -> Config:
+def _parse_config(path: Path, text: str, auto: AutoValues) -> Config:
     try:
-        return load(path, {}, text)
+        return load(path, {}, text, auto)
     except UidMissing:
         raise
     except ConfigError as err:

@@ -8,13 +8,14 @@ from pathlib import Path
 
 from agent.base.advice import Message, Text
 from agent.config import Config, ConfigError, check_readable, load, system_files
+from agent.config.auto_file import AutoValues
 from agent.ctl.result import CliError, ExitStatus
 
 
-def load_config(path: Path) -> Config:
+def load_config(path: Path, auto: AutoValues | None = None) -> Config:
     """Return the configuration if the agent can read and use it. Raises CliError."""
     try:
-        config = load(path, {})
+        config = load(path, {}, auto=auto)
         check_readable(path, system_files.AGENT_USER)
     except ConfigError as err:
         if os.geteuid() != 0 and err.is_denied:

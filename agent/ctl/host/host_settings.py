@@ -1,19 +1,22 @@
-"""The keys that `setup` sets by itself, because their defaults do not work on this machine."""
+"""The values for head-agent.auto.ini: those that are in use, and those that replace a default which does not work."""
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection
+import re
+from collections.abc import Callable, Collection
 from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from agent.base import file_presence
 from agent.base.addresses import has_listener
 from agent.base.mounts import find_missing_mount
 from agent.base.names import SERVICE_UNIT
-from agent.config import Config
+from agent.config import Config, system_files
+from agent.config.auto_file import CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.loader import saved_uid
 from agent.ctl.display.output import print_warning
 from agent.ctl.host.host_checks import ssh_key_problem
 
@@ -22,7 +25,7 @@ _OTHER_HOST_KEYS = ("ssh_host_ecdsa_key", "ssh_host_rsa_key")
 _KEY_IN_USE = Path("/run/credentials", SERVICE_UNIT, "ssh_host_key")
 _EPHEMERAL_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _PREFERRED_PORT = 22391
-_MAX_MEMBERSHIP_BYTES = 65536
+_MAX_JSON_BYTES = 65536
 
 
 class HostSetting(NamedTuple):
@@ -34,8 +37,42 @@ class HostSetting(NamedTuple):
     reason: str
 
 
+def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callable[[], str | None]) -> dict[str, str]:
+    """Return the values that stay if the site's file has none.
+
+    The `stored` ones may be older than the agent's last start, and a head that 0.7.0 has set up has none.
+    """
+    values = dict(stored)
+    if HEAD_UID in stored:
+        values[HEAD_UID] = saved_uid(config.state.directory) or stored[HEAD_UID]
+    defaults = Config()
+    # The agent is not believed about its key: it could name any file of root.
+    ssh_key = system_files.read_ssh_key_path()
+    port = _read_member_port(config.state.directory) or ask_for_port()
+    for key, used, default in (
+        (SSH_KEY, ssh_key, defaults.auth.ssh_key),
+        (CLIENT_PORT, port, defaults.etcd.client_port),
+    ):
+        if used is None or used == stored.get(key):
+            continue
+        if used == str(default):
+            values.pop(key, None)
+        else:
+            values[key] = used
+    has_lost_key = SSH_KEY in values and not file_presence.lexists(Path(values[SSH_KEY]))
+    if has_lost_key and file_presence.lexists(defaults.auth.ssh_key):
+        del values[SSH_KEY]
+    return values
+
+
+def _read_member_port(state: Path) -> str | None:
+    """Return the client port of this head's etcd member, or None if it has none."""
+    found = re.search(r":(\d{1,5})$", str((_read_json(state / "etcd.yaml") or {}).get("listen-client-urls")))
+    return found[1] if found else None
+
+
 def choose_settings(config: Config) -> list[HostSetting]:
-    """Return the values to write. A key that the file sets is never among them."""
+    """Return the values to write. A key that has a value already is never among them."""
     return [setting for setting in (choose_ssh_key(config, _KEY_IN_USE), choose_client_port(config)) if setting]
 
 
@@ -43,7 +80,7 @@ def choose_ssh_key(config: Config, key_in_use: Path) -> HostSetting | None:
     """Return another host key if this head has none. `key_in_use` is the running agent's copy of its key."""
     default = config.auth.ssh_key
     # A change of the key would invalidate all tokens of this head.
-    if "auth.ssh_key" in config.origins or file_presence.lexists(default) or not ssh_key_problem(key_in_use):
+    if SSH_KEY in config.origins or file_presence.lexists(default) or not ssh_key_problem(key_in_use):
         return None
     for path in map(default.with_name, _OTHER_HOST_KEYS):
         if not ssh_key_problem(path):
@@ -54,7 +91,7 @@ def choose_ssh_key(config: Config, key_in_use: Path) -> HostSetting | None:
 def choose_client_port(config: Config) -> HostSetting | None:
     """Return another client port for etcd, if another program has the default one or may take it."""
     etcd = config.etcd
-    if "etcd.client_port" in config.origins or etcd.endpoints or _may_be_member(config.state.directory):
+    if CLIENT_PORT in config.origins or etcd.endpoints or _may_be_member(config.state.directory):
         return None
     if has_listener(etcd.client_port):
         reason = f"another program uses port {etcd.client_port}"
@@ -92,11 +129,17 @@ def _may_be_member(state: Path) -> bool:
             return True
         if not file_presence.lexists(state / "memberships"):
             return False
-        # The caller is root, and the directory belongs to the agent.
-        with open(
-            os.open(state / "current/membership.json", os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb"
-        ) as file:
-            membership = json.loads(os.read(file.fileno(), _MAX_MEMBERSHIP_BYTES))
-    except (OSError, ValueError, RecursionError):
+    except OSError:
         return True
-    return not isinstance(membership, dict) or membership.get("engine", "sqlite") != "sqlite"
+    membership = _read_json(state / "current/membership.json")
+    return membership is None or membership.get("engine", "sqlite") != "sqlite"
+
+
+def _read_json(path: Path) -> dict[str, Any] | None:
+    """Return the object in a file of the state directory, or None if it cannot be read."""
+    try:  # The caller is root, and the directory belongs to the agent.
+        with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+            content = json.loads(os.read(file.fileno(), _MAX_JSON_BYTES))
+    except (OSError, ValueError, RecursionError):
+        return None
+    return content if isinstance(content, dict) else None

@@ -43,6 +43,11 @@ def platform(head: Head, config: str = "") -> None:
         head.write(CONFIG, config)
 
 
+def use_fips_host_key(head: Head) -> None:
+    """Leave the head without an ed25519 key, as RHEL does in FIPS mode."""
+    head.run("sh", "-c", "rm /etc/ssh/ssh_host_*; ssh-keygen -q -t ecdsa -N '' -f /etc/ssh/ssh_host_ecdsa_key")
+
+
 def state(head: Head) -> tuple[str, str]:
     """Return dpkg's state of the package ("ii" is installed and configured), and the version."""
     output = head.run("dpkg-query", "--show", "--showformat=${db:Status-Abbrev}\t${Version}", NAME).stdout

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from tests.support.heads.head import CONFIG, UNIT, Done, Head, wait_for
+from tests.support.heads.head import UNIT, Done, Head, wait_for
 from tests.support.heads.run import Heads
 
 PORT, ETCD_PORT = 52390, 52391
@@ -168,7 +168,7 @@ def ask_etcd(head: Head, path: str) -> dict[str, Any]:
 def _client_port(head: Head) -> int:
     """Return the client port of a head's etcd. Beside the platform, `setup` does not keep the default."""
     try:
-        found = re.search(r"(?m)^client_port = (\d+)", head.path(CONFIG).read_text())
+        found = re.search(r'"listen-client-urls": ?"[^"]*:(\d+)"', head.path(f"{STATE}/etcd.yaml").read_text())
     except OSError:
         return ETCD_PORT
     return int(found[1]) if found else ETCD_PORT

@@ -22,6 +22,7 @@ from tests.support.heads.keeper import take_down
 UNIT = "clusterware-head-agent.service"
 SOCKET = "run/clusterware-head-agent.sock"
 CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
+AUTO_CONFIG = "/etc/clusterware-head-agent/head-agent.auto.ini"
 _ENVIRONMENT = (
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME=/root",

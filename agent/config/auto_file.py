@@ -1,0 +1,35 @@
+"""head-agent.auto.ini: the values that `cw-headctl setup` chooses by itself.
+
+head-agent.ini belongs to the site, whose playbook may replace it at any time. Its keys win over these. Like base.ini,
+this file describes the machine, so it also counts for a draft that `--config` names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from agent.config.editor import set_key
+
+AUTO_PATH = Path("/etc/clusterware-head-agent/head-agent.auto.ini")
+"""Only root may write it: systemd hands the agent whichever file `auth.ssh_key` names."""
+
+HEAD_UID = "head.uid"
+SSH_KEY = "auth.ssh_key"
+CLIENT_PORT = "etcd.client_port"
+AUTO_KEYS = (HEAD_UID, SSH_KEY, CLIENT_PORT)
+
+AutoValues = Mapping[str, str]
+"""Values as they are written, by one of AUTO_KEYS."""
+
+_HEADER = "# Written by cw-headctl. To use another value, set the key in head-agent.ini, which wins.\n"
+
+
+def render_auto(values: AutoValues) -> str:
+    """Return the text of the file. Raises FormError for a value that does not fit into a line."""
+    text = _HEADER
+    for key in AUTO_KEYS:
+        if key in values:
+            section, name = key.split(".")
+            text = set_key(text, section, name, values[key])
+    return text

@@ -1,0 +1,83 @@
+"""The values that `setup` of 0.7.0 wrote into a file that a playbook owns: through an upgrade, and back."""
+
+import json
+import re
+
+import pytest
+
+from tests.support.booted import packages
+from tests.support.booted.installing import answering, dpkg, platform, use_fips_host_key
+from tests.support.documents import ROOT
+from tests.support.heads.cluster import ETCD, ETCD_PORT
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT
+
+pytestmark = pytest.mark.release
+
+SITE = "[files]\nroot = /srv/store"
+
+
+def play(head, text=SITE):
+    """Write the site's file and run setup. Returns whether that changed anything."""
+    head.write(CONFIG, text)
+    return json.loads(head.run("cw-headctl", "setup", "--json", "--yes", timeout=150).stdout)["changed"]
+
+
+def values_in_use(head):
+    head.run("cw-headctl", "token", "--lifespan", "1h", "--permissions", "HeadsRead")
+    shown = json.loads(head.run("cw-headctl", "config", "show", "--json").stdout)
+    assert shown["in_force"]
+    return {one["key"]: one["value"] for one in shown["settings"] if one["key"] in ("uid", "ssh_key", "client_port")}
+
+
+@pytest.mark.parametrize("head_is", ["a plain head", "a member whose file is replaced before the upgrade"])
+def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
+    released = packages.previous("6fcd1f09")
+    head = boot()
+    use_fips_host_key(head)
+    if head_is == "a plain head":
+        head.run("systemd-run", "--socket-property", f"ListenStream={ETCD_PORT}", "sleep", "infinity")
+    else:
+        platform(head)
+    dpkg(head, released)
+    play(head)
+    before = values_in_use(head)
+    assert (before["client_port"], before["ssh_key"]) == ("22391", "/etc/ssh/ssh_host_ecdsa_key")
+    if head_is != "a plain head":
+        head.run("cw-headctl", "database", "migrate", timeout=150)
+        head.write(CONFIG, SITE)
+    etcd = head.show(ETCD, "MainPID")
+    written = head.path(CONFIG).read_text()
+
+    dpkg(head, current, "--force-confold")
+
+    assert head.path(CONFIG).read_text() == written
+    assert head.run("stat", "-c", "%U %a", AUTO_CONFIG).stdout == "root 644\n"
+    head.write(CONFIG, SITE)
+    head.systemctl("restart", UNIT)
+    assert values_in_use(head) == before
+    assert not play(head)
+    assert head.path(CONFIG).read_text() == SITE
+
+    head.run("sh", "-c", re.search("cd /etc/.*", (ROOT / "docs/reference/upgrades.md").read_text())[0])
+    dpkg(head, released, "--force-confold")
+
+    assert answering(head) == "0.7.0"
+    assert values_in_use(head) == before
+    assert head.show(ETCD, "MainPID") == etcd
+
+
+def test_the_site_can_replace_each_value(boot, current):
+    head = boot()
+    platform(head)
+    dpkg(head, current)
+    head.run("ssh-keygen", "-qt", "ecdsa", "-N", "", "-f", "/etc/token 100%.key")
+    play(head)
+    assert play(head, f"{SITE}\n[etcd]\nclient_port = {ETCD_PORT}\n[auth]\nssh_key = /etc/token 100%.key")
+    assert not play(head)
+    assert values_in_use(head) == {"uid": head.uid, "ssh_key": "/etc/token 100%.key", "client_port": str(ETCD_PORT)}
+    assert "Kept [auth] ssh_key = /etc/token 100%.key" in head.run("cw-headctl", "setup").stdout
+    head.path("/etc/token 100%.key").unlink()
+    assert play(head)
+    assert values_in_use(head)["ssh_key"] == "/etc/ssh/ssh_host_ed25519_key"
+    head.path(AUTO_CONFIG).chmod(0o600)
+    assert f"chmod g+r {AUTO_CONFIG}" in head.run("cw-headctl", "config", "check", check=False).stderr
