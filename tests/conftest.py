@@ -12,9 +12,9 @@ import sys
 import tempfile
 import threading
 import time
-import traceback
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
+from types import FrameType
 
 import pytest
 import structlog
@@ -51,7 +51,18 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)  # With the default, the start of one local head causes dozens of collections.
         gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _freeze_survivors() -> None:
+    """Collect the garbage of the previous file, and exempt what survives from later collections.
+
+    aiohttp caches its last 1024 applications, each with a whole agent. A collection would search them for a second.
+    """
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_asyncio_loop_factories() -> dict[str, type[EventLoop]]:
@@ -61,14 +72,18 @@ def pytest_asyncio_loop_factories() -> dict[str, type[EventLoop]]:
 
 def _threads() -> set[str]:
     """The live threads that would outlive a test. Executors of a closed loop and idle `Threads` end by themselves."""
-    others = (t for t in threading.enumerate() if t is not threading.main_thread())
-    return {t.name for t in others if not t.name.startswith("asyncio_") and not _waits_for_work(t)}
+    others = [t for t in threading.enumerate() if t is not threading.main_thread()]
+    frames = sys._current_frames()
+    del frames[threading.get_ident()]  # It would form a reference cycle with this variable.
+    return {t.name for t in others if not t.name.startswith("asyncio_") and not _waits_for_work(frames.get(t.ident))}
 
 
-def _waits_for_work(thread: threading.Thread) -> bool:
-    frame = sys._current_frames().get(thread.ident or 0)
-    calls = [one.f_code.co_qualname for one, _ in traceback.walk_stack(frame)] if frame else []
-    return calls[:3] == ["Condition.wait", "Condition.wait_for", "Threads._do_next"]
+def _waits_for_work(frame: FrameType | None) -> bool:
+    calls = []
+    while frame and len(calls) < 3:
+        calls.append(frame.f_code.co_qualname)
+        frame = frame.f_back
+    return calls == ["Condition.wait", "Condition.wait_for", "Threads._do_next"]
 
 
 def _files() -> dict[str, str]:
