@@ -189,13 +189,14 @@ lint: quick-setup
 ifeq ($(TESTS),)
 test: lint
 	$(say) 'Quick tests'
-	@$(pytest) $(parallel) --hypothesis-seed=0 -m 'not release'
+	@$(pytest) $(parallel) --hypothesis-seed=0 --hypothesis-profile=quick -m 'not release'
 else
 test: quick-setup
 	@$(pytest) $(TESTS)
 endif
 
 # All other tests: booted heads, clusters, upgrades, other releases of Debian, a browser.
+# The generated tests of `make test` run again, with all their examples.
 # The tests that must run alone mostly wait. Their idle time goes to work that does not mind a delay.
 # Tests copy agent and build/lib while others import from them. cp fails on a compiled file that Python is just writing.
 test-release: setup
@@ -204,7 +205,7 @@ test-release: setup
 	@nice -n 10 $(MAKE) --no-print-directory test-patient > build/patient.log 2>&1 & \
 	    $(pytest) -m alone; alone=$$?; wait $$!; patient=$$?; cat build/patient.log; exit $$((alone || patient))
 	$(say) 'Tests of a release'
-	@$(pytest) $(parallel) -m 'release and not (alone or patient or rare)'
+	@$(pytest) $(parallel) --hypothesis-seed=0 -m '(release or hypothesis) and not (alone or patient or rare)'
 
 # CI leaves these out, to stay well within its time limit.
 test-rare: setup .venv/release build/debian-13

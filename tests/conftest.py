@@ -35,6 +35,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # How long an example takes, or its making, says how busy the machine is and nothing of what is tested.
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("busy")
+settings.register_profile("quick", settings.get_profile("busy"), max_examples=20)
 
 
 def pytest_configure() -> None:

@@ -20,6 +20,7 @@ from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.database.database_services import DatabaseServices, uid
+from tests.support.examples import scale_examples
 from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
 from tests.support.fakes.memory_store import MemoryStore
@@ -249,7 +250,7 @@ worlds = st.fixed_dictionaries(
 )
 
 
-@settings(max_examples=25)
+@settings(max_examples=scale_examples(25))
 @given(worlds, st.integers(1, 20), st.sampled_from(["store", "file_cleaner"]))
 def test_the_next_clean_completes_an_interrupted_one(world: dict[str, Any], steps: int, where: str) -> None:
     with tempfile.TemporaryDirectory() as place:

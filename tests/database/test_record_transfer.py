@@ -19,6 +19,7 @@ from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.database.database_services import DatabaseServices, uid
+from tests.support.examples import scale_examples
 from tests.support.machine.disks import DISKS
 
 SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}
@@ -119,7 +120,7 @@ async def test_the_plan_warns_of_a_mistyped_field_and_of_a_missing_image(transfe
     assert uid(7) in missing
 
 
-@settings(derandomize=True, max_examples=30)
+@settings(derandomize=True, max_examples=scale_examples(30))
 @given(names=st.permutations("abcdefg"))
 async def test_objects_can_take_each_others_names(tmp_path_factory, names):
     head = DatabaseServices(tmp_path_factory.mktemp("head") / "backups")

@@ -18,6 +18,7 @@ from typing_extensions import override
 
 from agent.base.errors import AgentError
 from tests.files.cut_files import Cut, CutStore
+from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present
@@ -175,4 +176,4 @@ class FileLives(RuleBasedStateMachine):
 
 
 TestFileLives = FileLives.TestCase
-TestFileLives.settings = settings(max_examples=20, stateful_step_count=30)
+TestFileLives.settings = settings(max_examples=scale_examples(20), stateful_step_count=30)

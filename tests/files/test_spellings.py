@@ -15,6 +15,7 @@ from typing_extensions import override
 from agent.files.references.words.scanner import scan_field
 from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
+from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
 
@@ -241,7 +242,7 @@ def test_the_url_of_an_image_counts_as_a_client_or_a_proxy_shortens_it(path: str
     assert "gpu" in scan_field(f"curl http://head1/api/v1/{path}").images
 
 
-@settings(max_examples=100, derandomize=True, deadline=None)
+@settings(max_examples=scale_examples(100), derandomize=True, deadline=None)
 @given(st.lists(st.sampled_from([*"a1/.*\\%&#;=\"'${}(<U\n\udcfc\ud800 ", "image/", "FFFFFFFF"])).map("".join))
 async def test_any_text_can_be_read_and_stored(text: str) -> None:
     files = MemoryFiles()

@@ -25,6 +25,7 @@ from agent.records.maintenance_lock import (
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Put
 from tests.base.skipping_loop import without_waiting
+from tests.support.examples import scale_examples
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
 
@@ -395,4 +396,4 @@ class Workers(RuleBasedStateMachine):
 
 
 TestWorkers = Workers.TestCase
-TestWorkers.settings = settings(max_examples=40, stateful_step_count=30)
+TestWorkers.settings = settings(max_examples=scale_examples(40), stateful_step_count=30)

@@ -14,6 +14,7 @@ from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.state.unit_status import OWN_UNIT
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Unit
+from tests.support.examples import scale_examples
 
 A, B = "clusterware-a.service", "clusterware-b.service"
 NAMES = {A: A, B: B, "chronyd.service": "chrony.service", "chrony.service": "chrony.service", OWN_UNIT: OWN_UNIT}
@@ -145,7 +146,7 @@ JSON = st.recursive(
 )
 
 
-@settings(max_examples=40)
+@settings(max_examples=scale_examples(40))
 @given(st.dictionaries(st.sampled_from(["status", "services", "x"]) | st.text(), JSON))
 def test_any_body_is_parsed_or_refused(body: dict[str, Any]) -> None:
     with suppress(InvalidValue):

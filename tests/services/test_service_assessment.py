@@ -22,6 +22,7 @@ from agent.services.state.row import to_service
 from agent.services.wire import ServiceState
 from agent.systemd.dbus_interface import has_run_before_exit
 from agent.systemd.units import Trigger, Unit
+from tests.support.examples import scale_examples
 
 RUNS = Unit("x.service", "", "loaded", "active", "running", "enabled", main_pid=7, type="simple", had_process=True)
 STOPPED = replace(RUNS, active_state="inactive", sub_state="dead", main_pid=0, since=1)
@@ -230,7 +231,7 @@ def try_job(verb, name, units, service):
         assert not name.endswith(".socket") or units[service].has_ended
 
 
-@settings(max_examples=400, deadline=None, derandomize=True)
+@settings(max_examples=scale_examples(400), deadline=None, derandomize=True)
 @given(any_facts())
 def test_advice_names_no_command_that_is_refused_or_does_nothing(facts):
     for problem in assess(facts).problems:

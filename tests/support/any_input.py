@@ -9,6 +9,8 @@ import time
 import pytest
 from hypothesis import given, settings
 
+from tests.support.examples import scale_examples
+
 SECONDS = float(os.environ.get("PARSER_SECONDS", "0"))
 """For so long each test tries new inputs. Without it, every run tries the same few."""
 
@@ -19,7 +21,7 @@ def for_any(*strategies, examples=100, **named_strategies):
     def decorate(test):
         with_inputs = given(*strategies, **named_strategies)(test)
         if not SECONDS:
-            return pytest.mark.parser(settings(derandomize=True, max_examples=examples)(with_inputs))
+            return pytest.mark.parser(settings(derandomize=True, max_examples=scale_examples(examples))(with_inputs))
         one_round = settings(max_examples=10 * examples, database=None)(with_inputs)
 
         @functools.wraps(one_round)

@@ -33,6 +33,7 @@ from tests.files.laws.sites import (
     with_large_tree,
     words,
 )
+from tests.support.examples import scale_examples
 from tests.support.machine.store_files import failing_reads
 
 SITES = int(os.environ.get("SITES", "0"))
@@ -44,7 +45,11 @@ def tries(count):
     """The settings of a law. To explain a failure, Hypothesis would trace the whole agent."""
     phases = [Phase.explicit, Phase.generate, Phase.shrink]
     return settings(
-        max_examples=SITES or count, derandomize=not SITES, database=None, phases=phases, report_multiple_bugs=False
+        max_examples=SITES or scale_examples(count),
+        derandomize=not SITES,
+        database=None,
+        phases=phases,
+        report_multiple_bugs=False,
     )
 
 
