@@ -25,7 +25,10 @@ Calls = dict[str, dict[str, ast.Call]]
 def calls() -> Calls:
     found: Calls = {"ctl": {}, "Message": {}}
     for path in sorted((ROOT / "agent").rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text())):
+        source = path.read_text()
+        if not any(f"{name}(" in source for name in found):
+            continue
+        for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in found:
                 found[node.func.id][f"{path.relative_to(ROOT)}:{node.lineno}:{node.col_offset}"] = node
     return found

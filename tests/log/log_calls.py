@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple, TypeGuard
@@ -25,17 +26,22 @@ class LogCall(NamedTuple):
 
 def log_calls() -> list[LogCall]:
     """Return all calls of `log.<level>(...)` and `journald.build_fields(...)`."""
-    return [call for path in sorted(AGENT.rglob("*.py")) for call in _of_file(path)]
+    return [call for path in _files_that_log() for call in _of_file(path)]
 
 
 def lent_loggers() -> list[str]:
     """Return all places where the method of a logger is used without a call."""
     found = []
-    for path in sorted(AGENT.rglob("*.py")):
+    for path in _files_that_log():
         nodes = list(ast.walk(ast.parse(path.read_text())))
         called = {id(node.func) for node in nodes if isinstance(node, ast.Call)}
         found += [f"{path}:{node.lineno}" for node in nodes if _is_logger_method(node) and id(node) not in called]
     return found
+
+
+def _files_that_log() -> list[Path]:
+    """Return the files that may have a log call. Parsing all files would take a second."""
+    return [path for path in sorted(AGENT.rglob("*.py")) if re.search(r"log\.|\.log\(|build_fields", path.read_text())]
 
 
 def _of_file(path: Path) -> Iterator[LogCall]:
