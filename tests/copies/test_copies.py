@@ -21,7 +21,7 @@ import pytest_asyncio
 
 from agent.base.checksums import Checksum
 from agent.copies.upload_names import upload_name
-from tests.support.agents.daemon import Daemon, configure, ready, started
+from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready, started
 from tests.support.ctl.running import Done, ctl
 from tests.support.ctl.terminal import at_terminal
 from tests.support.waiting import eventually, wait_for
@@ -78,7 +78,7 @@ async def start_heads(directory: Path, stack: ExitStack, count: int) -> list[Dae
     configs = [configure(directory / f"head{number}", number=number) for number in range(1, count + 1)]
     for config in configs:
         config.write_text(config.read_text().replace("[files]\n", SETTINGS))
-    heads = [stack.enter_context(started(config)) for config in configs]
+    heads = [stack.enter_context(started(config, program=WITHOUT_SERVICES)) for config in configs]
     for head in heads:
         assert head.heard() == {"READY": "1"}, head.log
     for head, other in permutations(heads, 2):

@@ -17,7 +17,7 @@ import pytest
 
 from agent.files.disk import upload_traces
 from tests.ctl.json_shapes import documented_shapes, find_mismatches
-from tests.support.agents.daemon import configure, ready
+from tests.support.agents.daemon import WITHOUT_SERVICES, configure, ready
 from tests.support.ctl.running import ROOT, ctl
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
@@ -30,14 +30,14 @@ TWO = hashlib.sha256(b"two").hexdigest()
 
 @pytest.fixture(scope="module")
 def agent(tmp_path_factory):
-    with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
+    with ready(configure(tmp_path_factory.mktemp("agent")), program=WITHOUT_SERVICES) as made:
         yield made
 
 
 @pytest.fixture
 def own_agent(tmp_path):
     """For a test that damages a file or lists the store. The shared agent repairs files from those of other tests."""
-    with ready(configure(tmp_path / "head")) as made:
+    with ready(configure(tmp_path / "head"), program=WITHOUT_SERVICES) as made:
         yield made
 
 

@@ -17,7 +17,7 @@ from agent.config import load
 from agent.peers.head_record import HEADS
 from agent.services.findings import find_own_patterns
 from agent.tls.site_trust import client_context
-from tests.support.agents.daemon import Daemon, configure, ready
+from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready
 
 SHA256, SHA1 = hashlib.sha256().hexdigest(), hashlib.sha1(usedforsecurity=False).hexdigest()
 BOM = "\N{ZERO WIDTH NO-BREAK SPACE}"
@@ -29,7 +29,7 @@ def pairs(digits: str, separator: str) -> str:
 
 @pytest.fixture(scope="module")
 def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    with ready(configure(tmp_path_factory.mktemp("forms"))) as daemon:
+    with ready(configure(tmp_path_factory.mktemp("forms")), program=WITHOUT_SERVICES) as daemon:
         yield daemon
 
 

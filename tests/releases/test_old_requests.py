@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.agents.daemon import configure, ready
+from tests.support.agents.daemon import WITHOUT_SERVICES, configure, ready
 from tests.support.keys.ssh import pair
 
 OTHER = "9" * 32
@@ -15,7 +15,7 @@ REFERENCES = "/head/files/references"
 
 @pytest.fixture(scope="module")
 def head(tmp_path_factory):
-    with ready(configure(tmp_path_factory.mktemp("old"), number=1)) as one:
+    with ready(configure(tmp_path_factory.mktemp("old"), number=1), program=WITHOUT_SERVICES) as one:
         yield one
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.agents.daemon import Daemon, configure, ready
+from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready
 from tests.web.hostile import exchange, request
 
 HIDDEN = b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -20,7 +20,7 @@ HIDDEN = b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
 @pytest.fixture(scope="module")
 def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """The agent that all of this is sent to."""
-    with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
+    with ready(configure(tmp_path_factory.mktemp("agent")), program=WITHOUT_SERVICES) as made:
         yield made
 
 

@@ -19,13 +19,16 @@ from tests.support.keys.ssh import pair
 ROOT = Path(__file__).parents[3]
 UID = "0123456789abcdef0123456789abcdef"
 TIMEOUT = 30.0
-_OWNED = f"""
+_MAIN = """
 from agent.__main__ import main
-from agent.config.mode import Mode
-raise SystemExit(main(mode=Mode(owner={os.geteuid()})))
+from agent.config.mode import Mode, SystemdAccess
+raise SystemExit(main(mode=Mode(owner={owner}, systemd=SystemdAccess.{systemd})))
 """
-PROGRAM = ("-c", _OWNED) if os.geteuid() else ("-m", "agent")
+_OWNER = os.geteuid() or None
+PROGRAM = ("-c", _MAIN.format(owner=_OWNER, systemd="SYSTEM")) if _OWNER else ("-m", "agent")
 """Whoever runs the tests may send the requests of root."""
+WITHOUT_SERVICES = ("-c", _MAIN.format(owner=_OWNER, systemd="NONE"))
+"""A daemon that is ready two seconds earlier, because it does not wait for D-Bus."""
 
 
 class Daemon(AgentClient):
@@ -144,8 +147,8 @@ def started(
 
 
 @contextlib.contextmanager
-def ready(config: Path) -> Iterator[Daemon]:
+def ready(config: Path, *, program: Sequence[str] = PROGRAM) -> Iterator[Daemon]:
     """As `started`, once the daemon has said that it is ready."""
-    with started(config) as daemon:
+    with started(config, program=program) as daemon:
         assert daemon.heard() == {"READY": "1"}, daemon.log
         yield daemon
