@@ -44,6 +44,8 @@ _HELPERS = {
     },
     "unprivileged": {"tests.support.agents.dev_agent.ordinary_user"},
 }
+_DAEMON = "tests.support.agents.daemon.configure"
+"""A file that imports this starts agents as processes."""
 
 
 def _succeeds(*argv: str) -> bool:
@@ -112,7 +114,7 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
             if used & helpers:
                 item.add_marker(mark)
     slow = {item.path for item in items if item.get_closest_marker("booted") or item.get_closest_marker("etcd")}
-    items.sort(key=lambda item: item.path not in slow)
+    items.sort(key=lambda item: (item.path not in slow, _DAEMON not in _imported(item.module)))
 
 
 @pytest.hookimpl(wrapper=True)
