@@ -14,6 +14,7 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.web import health_routes as health
 from agent.web.request_context import Caller, RequestContext
+from tests.base.skipping_loop import without_waiting
 from tests.support.machine.disks import DISKS
 
 
@@ -76,6 +77,7 @@ async def test_readyz_shows_the_problem_on_the_socket() -> None:
     assert refused.value.data == [{"name": "dbus", "ready": False, "problem": "the bus is away"}]
 
 
+@without_waiting
 async def test_a_dependency_that_does_not_answer_is_not_ready() -> None:
     with pytest.raises(Unavailable) as refused:
         await health.readyz.handler(request(local=True), DISKS, [Dependency("files", hanging)])

@@ -154,7 +154,7 @@ def test_a_change_on_all_heads_is_confirmed_and_runs_in_turn(tmp_path: Path) -> 
         assert refusal.returncode == ExitStatus.USAGE
         assert "on 3 heads, one after the other: rack-a, rack-b, rack-c" in refusal.stderr
         assert "POST /head/services" not in agent.routes
-        assert ctl(agent.socket, *words, "--yes").returncode == 0
+        assert ctl(agent.socket, *words, "--yes", "--settle", "0").returncode == 0
     assert [request.head for request in agent.requests if request.route == "POST /head/services"] == [None, TWO, THREE]
 
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from agent.peers.head_status import ClusterView, QuorumState
+from tests.base.skipping_loop import without_waiting
 from tests.support.web.events import events, next_of
 from tests.support.web.http import client, served
 from tests.support.web.routes import agent_routes
@@ -15,6 +16,7 @@ from tests.support.web.routes import agent_routes
 PATH = "/heads/events"
 
 
+@without_waiting
 async def test_the_event_stream_has_changes_but_not_heartbeats(tmp_path: Path) -> None:
     head: dict[str, Any] = {"state": "up", "last_seen": "1", "heard_by": {"b": 0.1}}
     looks: Iterator[dict[str, Any]] = iter(

@@ -12,6 +12,7 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
+from tests.base.skipping_loop import without_waiting
 from tests.support.agents.local_head import connected_heads
 from tests.support.fakes.cluster_members import PEER
 from tests.support.keys.pki import around_now, authority, certificate
@@ -80,6 +81,7 @@ async def test_each_network_error_has_its_own_message(pinned_ca_client: PinnedCa
         await pinned_ca_client.probe(f"https://127.0.0.1:{port}")
 
 
+@without_waiting
 async def test_a_timeout_mentions_a_firewall(pinned_ca_client: PinnedCaClient) -> None:
     with socket.socket() as full:  # a backlog that is full swallows the attempts to connect, as a firewall does
         full.bind(("127.0.0.1", 0))

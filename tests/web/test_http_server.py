@@ -17,6 +17,7 @@ from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
+from tests.base.skipping_loop import without_waiting
 from tests.support.waiting import wait_for
 from tests.support.web.http import client, raw, served
 
@@ -325,6 +326,7 @@ async def test_a_stop_keeps_connections_in_use(tmp_path: Path, before: bytes) ->
     assert b"Connection: close" in asked.result()
 
 
+@without_waiting
 async def test_a_stop_ends_a_request_after_its_timeout(tmp_path: Path) -> None:
     """systemd gives the whole stop only so much longer, and then kills: twice the time would be too long."""
     path, now, entered = tmp_path / "s", asyncio.get_running_loop().time, asyncio.Event()
