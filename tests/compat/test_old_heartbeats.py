@@ -62,6 +62,7 @@ async def test_an_old_head_is_heard_and_gets_no_data(pair):
         assert await reader.read() == b""
 
 
+@pytest.mark.release
 async def test_an_idle_connection_of_an_old_head_is_closed(pair):
     with log_lines() as lines:
         async with old_connection(*pair) as (reader, _, _):

@@ -96,6 +96,7 @@ def register(head: StoreHead, name: str, filename: str, content: bytes | None) -
 
 
 @pytest.mark.parametrize("recorded", [None, GOOD])
+@pytest.mark.release
 def test_a_file_behind_a_link_is_neither_missing_nor_a_failure(
     heads: list[StoreHead], tmp_path: Path, recorded: bytes | None
 ) -> None:

@@ -8,6 +8,7 @@ import shlex
 from pathlib import Path
 from typing import Any
 
+import pytest
 from aiohttp import web
 
 from tests.support.agents.local_head import LocalHead
@@ -57,6 +58,7 @@ async def remove(head: LocalHead, filename: str) -> None:
     await run(head, "files", "rm", "--yes", "--force", filename)
 
 
+@pytest.mark.release
 async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
     async with local_platform(tmp_path, platform) as keys, LocalHead(tmp_path, settings=FILES + keys).running() as head:
         for name in ("theirs.img", "vmlinuz", "dvd.iso", "new.img", "old.img", "a.tar", "b.tar"):

@@ -108,6 +108,7 @@ async def test_a_script_of_the_system_in_an_unpacked_root_keeps_no_iso(local):
     assert await local.unused() == {JUNK, "attic/el7.iso"}
 
 
+@pytest.mark.release
 async def test_a_script_that_could_not_be_read_once_keeps_its_iso(local):
     put(local.store, "drivers/mlx.iso")
     put(local.store, "node.ks", "%post\ncurl http://head/store/post/${role}.sh | sh\n%end\n")

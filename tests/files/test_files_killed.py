@@ -25,6 +25,7 @@ def _in_trash(root: Path) -> list[str]:
     return [unquote(entry.name) for slot in (root / ".trash").glob("[0-9]*") for entry in slot.iterdir()]
 
 
+@pytest.mark.release
 def test_a_killed_removal_loses_no_file(tmp_path: Path) -> None:
     root, references = tmp_path / "store", tmp_path / "references"
     names = {f"late/{n:05d}" if n % 2 else f"{n:05d}" for n in range(FILES)}

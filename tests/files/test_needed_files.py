@@ -118,6 +118,7 @@ async def test_the_status_sees_a_damaged_store_without_a_scan(head: LocalHead) -
     assert await failures(head) == {}
 
 
+@pytest.mark.release
 async def test_the_references_show_the_chain_of_text_files(head: LocalHead, tmp_path: Path) -> None:
     (head.store / "menu.ipxe").write_text("#!ipxe\nkernel vmlinuz inst.ks=http://head1/storage/ks/node.ks\n")
     (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/live.img\n", "utf-16")
@@ -156,6 +157,7 @@ async def test_guessed_references_are_listed_and_marked(head: LocalHead) -> None
     assert "tools.tar bootconfig boot cmdline -> node.ks no" in rows
 
 
+@pytest.mark.release
 async def test_the_platforms_objects_are_checked_without_a_request_for_each_status(tmp_path: Path) -> None:
     def stored(name: str) -> dict[str, Any]:
         return {"name": name, "content": {"filename": name, "size": 6}}

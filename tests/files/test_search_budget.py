@@ -25,6 +25,7 @@ def spin():
         checkpoint("big/a")
 
 
+@pytest.mark.release
 async def test_the_answer_and_the_finding_name_the_directory_and_the_key_is_a_way_out(tmp_path):
     head = LocalHead(tmp_path)
     head.set("files", min_age=0.0)

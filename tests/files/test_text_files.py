@@ -160,7 +160,7 @@ async def test_a_whole_chain_comes_back_from_the_trash(setup: FilesSetup, store:
     assert {"boot/menu", "boot/next", "unused"} <= store.files.keys()
 
 
-@pytest.mark.parametrize("limit", ["in a row", "MiB", "different words"])
+@pytest.mark.parametrize("limit", ["in a row", "MiB", pytest.param("different words", marks=pytest.mark.release)])
 async def test_beyond_a_limit_nothing_is_unused(setup: FilesSetup, store: MemoryFiles, limit: str) -> None:
     if limit == "in a row":
         store.put("kernel", b"n0")

@@ -178,7 +178,9 @@ async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(he
         await asyncio.wait([loop])
 
 
-@pytest.mark.parametrize("order", [(0, 1, 2, 1, 2), (1, 2, 1, 2, 1, 2, 1, 2, 0, 2, 1)])
+@pytest.mark.parametrize(
+    "order", [(0, 1, 2, 1, 2), pytest.param((1, 2, 1, 2, 1, 2, 1, 2, 0, 2, 1), marks=pytest.mark.release)]
+)
 async def test_a_new_chain_through_three_heads_keeps_its_file_at_the_first_question(tmp_path: Path, order) -> None:
     async with cluster(tmp_path, 3) as heads:
         names = ["node.ks", *(f"step{number}.ks" for number in range(1, len(order))), "root.img"]
@@ -193,6 +195,7 @@ async def test_a_new_chain_through_three_heads_keeps_its_file_at_the_first_quest
     assert "unasked" not in answer["meta"]
 
 
+@pytest.mark.release
 async def test_a_chain_that_is_too_long_for_one_question_loses_no_file(heads) -> None:
     names = ["node.ks", *(f"step{number}.ks" for number in range(70)), "root.img"]
     for number, (name, following) in enumerate(pairwise(names)):

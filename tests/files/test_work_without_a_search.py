@@ -64,6 +64,7 @@ async def test_a_head_goes_on(tmp_path, trouble):
 
 
 @pytest.mark.parametrize("trouble", [failing, stalled])
+@pytest.mark.release
 def test_copies_go_on(tmp_path, trouble):
     content = b"image" + bytes(100)
     (tmp_path / "image").write_bytes(content)

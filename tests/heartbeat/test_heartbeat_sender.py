@@ -49,6 +49,7 @@ async def test_a_lost_first_packet_causes_a_new_attempt() -> None:
         await asyncio.gather(task, return_exceptions=True)
 
 
+@pytest.mark.release
 async def test_a_slow_handshake_is_not_a_lost_packet() -> None:
     """A busy head accepts the connection, and answers late. New attempts would only make it busier."""
     with socket.create_server(("127.0.0.1", 0)) as busy:

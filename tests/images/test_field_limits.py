@@ -58,6 +58,7 @@ async def test_record_of_an_earlier_release_keeps_its_long_checksum(store):
         await images.patch(UID, {"content": {**content, "chksum": LONG + "b"}})
 
 
+@pytest.mark.release
 async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(store, tmp_path):
     pieces, piece = 25, bytes(2**20)
     async with served(tmp_path / "socket", agent_routes(objects=object_records(store))):

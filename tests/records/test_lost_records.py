@@ -107,6 +107,7 @@ async def test_etcd_goes_back_while_the_agent_runs(root: str, tmp_path: Path) ->
             assert await store.list_records(Kind.IMAGE) == []
 
 
+@pytest.mark.release
 async def test_a_head_is_cut_off_while_a_longer_history_begins(root: str, tmp_path: Path) -> None:
     """The watch continued at its revision, so the cache had a mixture of both histories."""
     with etcd(heartbeat=20, election=200) as cluster, log_lines() as lines:

@@ -128,6 +128,7 @@ async def test_a_database_that_cannot_be_written_is_reported(disk: SmallDisk) ->
             await store.get(Kind.IMAGE, UID)
 
 
+@pytest.mark.release
 async def test_the_database_opens_when_another_program_releases_its_lock(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
     await fill(path)

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from tests.records import killed_commits
@@ -36,6 +38,7 @@ def commits_until_killed(path: Path, lines: int) -> set[int]:
     return set(answered)
 
 
+@pytest.mark.release
 async def test_a_killed_process_loses_no_commit(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
     answered: set[int] = set()
