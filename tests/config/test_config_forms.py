@@ -13,6 +13,7 @@ from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
 from agent.files.platform.objects import references_unknown_reason
+from tests.support.examples import scale_examples
 
 UID = "3f2a9c0e5b7d4e1f8a6b2c4d9e0f1a3b"
 HEAD = f"[head]\nuid = {UID}\nbase_ini = /nowhere/base.ini\n"
@@ -229,7 +230,7 @@ def texts(*pieces):
 
 
 @seed(1)
-@settings(max_examples=400)
+@settings(max_examples=scale_examples(400))
 @given(st.sampled_from([(section, key) for section in SECTIONS for key in keys(section)]), texts("https://", "[log]"))
 def test_any_value_gives_a_configuration_or_an_error_with_its_file(place, value):
     try:
@@ -243,7 +244,7 @@ def test_any_value_gives_a_configuration_or_an_error_with_its_file(place, value)
 
 
 @seed(1)
-@settings(max_examples=400)
+@settings(max_examples=scale_examples(400))
 @given(texts("\n[app:main]\n", "\n[DEFAULT]\n", "\nk = ", "\nget k = ", "\nuse = main", "%(k)s", "%(here)s", "/../"))
 def test_any_base_ini_gives_a_store_that_counts_as_the_platforms_or_an_error(text):
     base = BaseIni(Path("/conf/base.ini"), text)

@@ -49,7 +49,7 @@ def unpack_state(archive, directory):
 @functools.cache
 def _without_log(archive):
     small = io.BytesIO()
-    with tarfile.open(archive, "r|gz") as source, tarfile.open(fileobj=small, mode="w") as target:
+    with tarfile.open(archive, "r:gz") as source, tarfile.open(fileobj=small, mode="w") as target:
         for one in source:
             if f"/{one.name}".startswith(STATE) and not one.name.endswith(".wal"):
                 target.addfile(one, source.extractfile(one) if one.isfile() else None)
