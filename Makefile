@@ -26,11 +26,11 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 ifeq ($(shell id -u),0)
 # Only root on Debian gets the missing packages and programs. Elsewhere, the tests that need them are left out.
 installs := $(shell grep -sx ID=debian /etc/os-release)
-else ifneq ($(filter test-release test-rare record-release,$(MAKECMDGOALS)),)
+else ifneq ($(filter test-release test-rare test-against-release record-release,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare mutate record-release coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate record-release coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
@@ -38,6 +38,7 @@ help:
 	@echo 'make test          the linters and the quick tests        (TESTS="tests/files -k name": only these tests)'
 	@echo 'make test-release  the slow tests: clusters, packages, upgrades, a browser (ETCD=/path: with that etcd)'
 	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
+	@echo 'make test-against-release COMMIT=...  the black-box tests of that release, against these programs (TESTS=)'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
@@ -93,8 +94,8 @@ build/lib/installed: packaging/locks/agent.lock packaging/scripts/fetch-librarie
 	    packaging/scripts/with-pip "$$python" packaging/scripts/fetch-libraries build/lib --require-hashes --requirement packaging/locks/agent.lock
 	@touch $@
 
-# Only `make test-release` needs Cockpit, a browser, and what a node boots with.
-test-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
+# Only the tests of a release need Cockpit, a browser, and what a node boots with.
+test-release test-against-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
 .venv/release: packaging/locks/release.lock | .venv/installed release-packages
 	@$(pip_install) --requirement packaging/locks/release.lock
 	@touch $@
@@ -211,13 +212,19 @@ test-release: setup
 test-rare: setup .venv/release build/debian-13
 	@$(pytest) $(parallel) -m rare
 
-test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
-test-patient: build/api-tools/installed build/ansible/installed
+test-patient test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
+test-patient test-against-release: build/api-tools/installed build/ansible/installed
+test-patient:
 	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
 	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or rare)' \
 	    --ignore tests/database/test_daily_backup.py tests/records tests/database tests/compat tests/releases/test_state.py
+
+# A step of a release, and not of CI: someone must judge each failure.
+test-against-release: setup
+	@$(python) -m compileall -q -j 0 agent build/lib
+	@tests/with-tmp tests/against-release '$(COMMIT)' $(parallel) $(TESTS)
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'
