@@ -287,18 +287,16 @@ class Supervisor:
                 self.restarter.record_restart(name)
                 action = ServiceAction.RESTART if is_up(unit) else ServiceAction.START
                 timeout = self._live.config.services.timeout
-                is_logged = not self._incidents.is_crash_looping(name)
-                result = await self.action_runner.run(action, name, timeout, replace=False, is_logged=is_logged)
+                result = await self.action_runner.run(action, name, timeout, replace=False)
         except AgentError:
             return  # the next `run_once` decides again
+        # Programs wait for the result of each restart, also in a crash loop. The back-off keeps these lines rare.
         if result.result is ActionStatus.DONE:
-            if is_logged:  # In a crash loop, a start proves nothing.
-                log.info("Unit started again", unit=name, took=result.took)
+            log.info("Unit started again", unit=name, took=result.took)
         elif result.result is not ActionStatus.SKIPPED or action is ServiceAction.START:
             self.states.start_errors[name] = result.explanation or str(result.result)
-            if self._incidents.should_log(name, str(result.detail)):
-                reason = Worded(Message.of(result.explanation)) if result.detail else None
-                log.warning("Unit could not be started again", unit=name, reason=reason)
+            reason = Worded(Message.of(result.explanation)) if result.detail else None
+            log.warning("Unit could not be started again", unit=name, reason=reason)
         self.states.refresh(name)
 
     def _on_event(self, event: UnitEvent) -> None:

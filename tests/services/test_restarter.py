@@ -117,12 +117,12 @@ async def test_the_start_limit_of_systemd_does_not_prevent_a_restart(setting: Se
     await setting.pass_time(2)
     with log_lines() as logs:
         await setting.pass_time(10)
-        await wait_for(lambda: setting.state(name) == "active")
+        await wait_for(lambda: any(line["event"] == "Unit started again" for line in logs))
         await setting.pass_time(10)
         await wait_for(lambda: any(line["event"] == "Service is up" for line in logs))
 
 
-async def test_in_a_crash_loop_each_restart_by_the_agent_takes_one_line(setting: Setting) -> None:
+async def test_in_a_crash_loop_each_restart_by_the_agent_has_its_result(setting: Setting) -> None:
     name = "clusterware-crash.service"
     setting.systemd.install(name, Spec(Behaviour.CRASHING), "enabled")
     setting.systemd.reload()
@@ -140,9 +140,11 @@ async def test_in_a_crash_loop_each_restart_by_the_agent_takes_one_line(setting:
             await setting.pass_time(2)
             await setting.pass_time(20)
             await wait_for(lambda starts=starts: setting.supervisor.action_runner.result_counts.total() == starts)
+        await wait_for(has_given_up)
     events = [line["event"] for line in logs]
     assert (events.count("Unit failed"), events.count("Starting failed unit again")) == (1, 2)
-    assert not {"Service action", "Unit started again"} & set(events)
+    assert events.count("Service action") == 2
+    assert events.count("Unit started again") + events.count("Unit could not be started again") == 2
 
 
 async def test_a_stopped_unit_stays_down_even_if_the_stop_failed(setting: Setting) -> None:

@@ -73,7 +73,6 @@ class ActionRunner:
         previous: Sequence[ActionResult] = (),
         *,
         replace: bool = True,
-        is_logged: bool = True,
     ) -> ActionResult:
         """Run an action. Skip it if one of the `previous` actions on this unit was not done.
 
@@ -106,8 +105,6 @@ class ActionRunner:
             action, status, str(detail) or None, took, changed, journal, steps_of(detail), verdict.affected
         )
         self.result_counts[action, status] += 1
-        if not is_logged:
-            return result
         fields = {
             "action": str(action),
             "result": str(status),
