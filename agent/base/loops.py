@@ -205,11 +205,13 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
     if error is None:
         if outage.end():
             log.info("Periodic work recovered", loop=loop.name)
-    elif isinstance(error, WritesPaused) or error.code == "no-quorum":
-        # Both stop many loops at once, and have their own lines.
+    elif isinstance(error, WritesPaused):  # An operator has asked for it, and the change has its own lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
-    elif outage.should_log(error.reason) and not isinstance(error, JobFailed):  # A bug has its own line too.
-        log.warning("Periodic work failed", loop=loop.name, reason=Worded(error.message))
+    else:
+        # A lost quorum is one cause, although its reason changes with the age of the records.
+        cause = error.code if error.code == "no-quorum" else error.reason
+        if outage.should_log(cause) and not isinstance(error, JobFailed):  # A bug has its own line.
+            log.warning("Periodic work failed", loop=loop.name, reason=Worded(error.message))
 
 
 def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: float) -> Pause:

@@ -222,8 +222,6 @@ def test_work_that_meets_a_pause_of_the_writes_is_no_warning() -> None:
         runs += 1
         if runs == 3:
             raise Unavailable("the disk is full")
-        if runs == 4:
-            raise Unavailable("the records are 7 s old", code="no-quorum")
         async with gate.write():
             pass
 
