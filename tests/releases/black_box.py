@@ -7,6 +7,7 @@ Python. The other tests would only test the release's own modules. The plugin ca
 from __future__ import annotations
 
 import functools
+import importlib
 import inspect
 import os
 import subprocess
@@ -40,6 +41,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Func
     """Deselect the tests that cannot reach the checkout's programs."""
     config.hook.pytest_deselected(items=[item for item in items if not _is_black_box(item)])
     items[:] = filter(_is_black_box, items)
+
+
+def pytest_sessionstart() -> None:
+    """Check answers against the release's schema as it was published. Its tests would also refuse each new field."""
+    if (_CHECKOUT / "tests/support/web/openapi_check.py").exists():
+        checker = importlib.import_module("tests.support.web.openapi_check")
+        checker._closed = lambda schema: schema
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:

@@ -28,6 +28,11 @@ def done():
 
 def test_version(done):
     assert done.stdout.strip() == __version__
+    assert open("docs/index.md").read() == f"agent_{__version__}-1.deb"
+
+def test_schema(done):
+    from tests.support.web.openapi_check import _closed
+    assert _closed("published") == "published"
 
 def test_status(done):
     assert done.returncode == STATUS
@@ -44,14 +49,16 @@ def test_rare(done):
 """
 RELEASE = {
     "README.md": "",
-    "docs/index.md": "",
+    "docs/index.md": "agent_1-1.deb",
     "pyproject.toml": "[tool.pytest.ini_options]\ntestpaths = ['tests']\nmarkers = ['rare']",
-    "agent/__init__.py": "__version__ = '1'; STATUS = 2",
+    "agent/__init__.py": '__version__ = "1"\nSTATUS = 2',
     "agent/__main__.py": "print(1); raise SystemExit(2)",
+    "tests/support/web/openapi_check.py": "def _closed(schema): return 'closed'",
     "tests/test_program.py": RELEASED_TESTS,
 }
 TODAY = {
-    "agent/__init__.py": "__version__ = '2'",
+    "docs/index.md": "",
+    "agent/__init__.py": '__version__ = "2"',
     "agent/__main__.py": "print(2); raise SystemExit(1)",
     "tests/test_program.py": "",
 }
@@ -78,7 +85,7 @@ def run_against(checkout: Path, commit: str, **variables: str) -> subprocess.Com
 
 def test_the_black_box_tests_of_the_release_find_a_break_in_the_checkout(checkout: Path) -> None:
     done = run_against(checkout, "HEAD")
-    assert "1 failed, 1 passed, 3 deselected" in done.stdout, done
+    assert "1 failed, 2 passed, 3 deselected" in done.stdout, done
     assert done.returncode == 1
     assert "FAILED tests/test_program.py::test_status" in (checkout / "build/against-release.log").read_text()
     assert not (checkout / "tests/test_program.py").read_text()
