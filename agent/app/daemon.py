@@ -147,6 +147,8 @@ async def _serve(agent: AgentComponents, runtime: Runtime, signals: Signals, on_
         if vote is not None and await runtime.units.is_shutting_down():
             await vote.prepare_shutdown()
         is_restarting = signals.restart_requested or await runtime.units.is_restarting(system_files.SERVICE_UNIT)
+        if is_restarting and not signals.restart_requested:  # As in a rolling upgrade.
+            await agent.heartbeats.service.wait_for_connections()
         agent.heartbeats.service.announce_stop(restarting=is_restarting)
 
 

@@ -15,7 +15,7 @@ from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.heartbeat.message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
-from agent.heartbeat.state_rules import ObserverState, is_silent, next_state
+from agent.heartbeat.state_rules import RESTART_TIMEOUT, ObserverState, is_silent, next_state
 from agent.log.setup import run_outside_request
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, maintenance_end, quorum_state
 from agent.tls.cluster_members import ClusterMembers
@@ -97,9 +97,11 @@ class FailureDetector:
                     self.peers[uid].report_heard(heard_at)
         sender.receive(heartbeat, now if now >= self._backlog_until else self._pause_began)
         heard_since = sender.last_direct - self._live.config.heartbeat.suspect
-        for uid, (run_id, age) in heartbeat.stopped.items():
+        for uid, (run_id, age) in {**heartbeat.restarts, **heartbeat.stopped}.items():
             if (peer := self.peers.get(uid)) is not None:
-                peer.report_stopped(run_id, sender.last_direct - age, is_heard=peer.last_direct > heard_since)
+                is_heard = peer.last_direct > heard_since
+                is_restart = uid in heartbeat.restarts
+                peer.report_stopped(run_id, sender.last_direct - age, is_heard=is_heard, is_restart=is_restart)
         if heartbeat.stopping or heartbeat.stopped or any(p.state is not HeadState.UP for p in self.peers.values()):
             self._evaluate(now)
 
@@ -118,13 +120,18 @@ class FailureDetector:
         now, peers = self._clock.monotonic(), self.peers.values()
         oldest = now - _MAX_REPORT_AGE * self._live.config.heartbeat.timeout
         heard = {peer.uid: round(now - peer.last_direct, 3) for peer in peers if peer.last_direct > oldest}
-        stopped = {
-            peer.uid: (peer.run_id, min(round(now - peer.stopped_at, 3), MAX_AGE))  # It may come from a hostile head.
-            for peer in peers
-            if peer.stopped_at is not None and peer.state is not HeadState.UP
-        }
+        stopped = {}
+        restarts = {}
+        for peer in peers:
+            if peer.stopped_at is None:
+                continue
+            age = min(round(now - peer.stopped_at, 3), MAX_AGE)  # It may come from a hostile head.
+            if peer.is_restarting and peer.state is not HeadState.DOWN and age < RESTART_TIMEOUT:
+                restarts[peer.uid] = (peer.run_id, age)
+            elif peer.state is not HeadState.UP:
+                stopped[peer.uid] = (peer.run_id, age)
         return HeartbeatMessage(
-            self.self_uid, self.run_id, self._seq, heard, stopped, stopping, restarting, PROTOCOL, __version__
+            self.self_uid, self.run_id, self._seq, heard, stopped, stopping, restarting, PROTOCOL, __version__, restarts
         )
 
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:

@@ -39,6 +39,8 @@ class HeartbeatMessage(Struct, frozen=True, omit_defaults=True):
     """With `stopping`: the agent returns in seconds."""
     protocol: int = 1
     version: Annotated[str, Meta(max_length=100)] = ""
+    restarts: Mapping[str, tuple[RunId, Age]] = {}
+    """Like `stopped`, for the heads whose announced restart is not overdue. Heads before 0.8.0 ignore it."""
 
 
 class _CoreMessage(Struct, frozen=True):

@@ -52,6 +52,7 @@ class MonitoredPeer:
     seq: int = -1
     last_heartbeat: HeartbeatMessage | None = None
     _last_counted: float = NEVER
+    _is_stop_a_restart: bool = False
     _is_stop_indirect: bool = False
     """Only other heads report that it stopped."""
     _wrongly_stopped_run_id: str = ""
@@ -62,7 +63,7 @@ class MonitoredPeer:
     @property
     def is_restarting(self) -> bool:
         """Return whether it announced that its agent restarts, and has not been heard since."""
-        return self.stopped_at is not None and self.last_heartbeat is not None and self.last_heartbeat.restarting
+        return self.stopped_at is not None and self._is_stop_a_restart
 
     def reconsider_former_run(self, heartbeat: HeartbeatMessage, now: float, interval: float) -> None:
         """Accept a former run again if it goes on sending heartbeats. Those of a run that has ended come in one burst.
@@ -96,14 +97,14 @@ class MonitoredPeer:
         self.last_heartbeat = heartbeat
         self.last_direct = max(self.last_direct, received_at)
         if heartbeat.stopping:
-            self._mark_stopped(received_at)
+            self._mark_stopped(received_at, is_restart=heartbeat.restarting)
 
     def report_heard(self, heard_at: float) -> None:
         """Record that some head received a heartbeat from it."""
         if heard_at >= self.joined_at:
             self.last_heard = max(self.last_heard, heard_at)
 
-    def report_stopped(self, run_id: str, stopped_at: float, *, is_heard: bool) -> None:
+    def report_stopped(self, run_id: str, stopped_at: float, *, is_heard: bool, is_restart: bool = False) -> None:
         """Record that it announced its stop to another head.
 
         This head ignores an outdated report. If such a report was wrong before, it also ignores further ones for the
@@ -116,7 +117,7 @@ class MonitoredPeer:
             return
         if run_id != self.run_id:
             self._begin_run(run_id)
-        self._mark_stopped(stopped_at)
+        self._mark_stopped(stopped_at, is_restart=is_restart)
         self._is_stop_indirect = True
 
     def report_running(self, since: float) -> None:
@@ -139,8 +140,10 @@ class MonitoredPeer:
         self.state = state
         self.state_since = now
 
-    def _mark_stopped(self, stopped_at: float) -> None:
-        self.stopped_at, self._is_stop_indirect = stopped_at, False
+    def _mark_stopped(self, stopped_at: float, *, is_restart: bool) -> None:
+        self.stopped_at = stopped_at
+        self._is_stop_a_restart = is_restart
+        self._is_stop_indirect = False
         self.report_heard(stopped_at)
 
     def _begin_run(self, run_id: str) -> None:

@@ -20,6 +20,7 @@ from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.head_status import HeadState
 from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.tls.cluster_members import ClusterMembers
 
@@ -112,6 +113,15 @@ class HeartbeatService:
     def receive(self, heartbeat: HeartbeatMessage) -> None:
         """Process a heartbeat. The caller has authenticated its sender."""
         self._detector.receive(heartbeat, self._clock.monotonic())
+
+    async def wait_for_connections(self) -> None:
+        """Wait briefly until an announcement can reach every head that is up. One may have just restarted its agent."""
+        deadline = self._clock.monotonic() + MAX_RETRY_DELAY + 2 * MIN_RETRY_DELAY
+        while self._clock.monotonic() < deadline:
+            up = {uid for uid, peer in self._detector.peers.items() if peer.state is HeadState.UP}
+            if up & self._target_uids() <= self._connections.keys():
+                return
+            await asyncio.sleep(CONNECT_SPACING)
 
     def announce_stop(self, *, restarting: bool) -> None:
         """Tell every other head that this agent stops or restarts. No heartbeat follows."""

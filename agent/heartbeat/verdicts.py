@@ -117,9 +117,14 @@ class SharedFailureDetector:
         stopped_for = {
             uid: local.stopped_for.get(uid, moment - cached.first_read)
             for uid, cached in self._records.items()
-            if cached.record.clean and uid in members.heads
+            if uid in members.heads and (cached.record.clean or self._has_announced_stop(uid))
         }
         return ClusterView(local.quorum_state, "agreed", statuses, stopped_for)
+
+    def _has_announced_stop(self, uid: str) -> bool:
+        """The author of a record may have missed the announcement."""
+        peer = self._detector.peers.get(uid)
+        return peer is not None and peer.stopped_at is not None
 
     def _agreed_status(self, uid: str, local: HeadStatus, records: Mapping[str, _CachedRecord]) -> HeadStatus:
         if uid == self._detector.self_uid:

@@ -189,6 +189,18 @@ def test_a_restart_of_the_agent_changes_no_state(three: Observer) -> None:
     assert three[OTHER] is DOWN
 
 
+def test_a_head_that_has_missed_an_announced_restart_learns_it_from_another(three):
+    three.receive(OTHER, stopping=True, restarting=True)
+    relayed = three.detector.next_heartbeat()
+    assert not relayed.stopped  # A head before 0.8.0 would call it down.
+    started = Observer(PEER, OTHER)
+    started.receive(PEER, relayed.heard, restarts=relayed.restarts)
+    started.wait(28, PEER)
+    assert (started[OTHER], started.detector.next_heartbeat().stopped) == (UNKNOWN, {})
+    started.wait(3, PEER)
+    assert (started[OTHER], OTHER in started.view().stopped_for) == (DOWN, True)
+
+
 def test_another_head_reports_a_stop(three: Observer) -> None:
     three.receive(PEER, {OTHER: 0.5}, stopped={OTHER: ("first", 0.5)})
     assert three[OTHER] is DOWN
