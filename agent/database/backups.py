@@ -75,6 +75,14 @@ class BackupManager:
         """Return all backups, the newest first. Raises Unavailable if the directory cannot be read."""
         return await self._disks.backup.attempt("list the backups", self._directory.list_backups)
 
+    async def mark_overwritten(self, backup: Backup) -> None:
+        """Note that the database loses records which this backup has. Raises Unavailable."""
+        await self._disks.backup.attempt("mark a backup", partial(self._directory.mark_overwritten, backup.name))
+
+    async def list_overwritten(self) -> list[Backup]:
+        """Return the backups of overwritten records, until a restore or their expiry. Raises Unavailable."""
+        return await self._disks.backup.attempt("list the backups", self._directory.list_overwritten)
+
     async def check_link(self) -> None:
         """Raise UnusableLink if the directory is a link through which the agent cannot write, or Unavailable."""
         await self._disks.backup.attempt("list the backups", self._directory.check_link)
@@ -217,6 +225,8 @@ class BackupManager:
 
         replaced = await self._store.restore(source, OBJECT_KINDS, build_releases)
         await self._on_restore()
+        with suppress(Unavailable):  # The restore is done, and only a warning stays.
+            await self._disks.backup.attempt("unmark the backups", self._directory.forget_overwritten)
         with suppress(AgentError):  # The releases show the restore, too, but they expire.
             await self._store.commit(build_mark(ALL_IMAGES, now))
         names = sorted(name for put in releases for name in put.body.get("names", ()) if is_like_filename(name))

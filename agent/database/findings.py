@@ -15,6 +15,7 @@ from agent.doctor.finding import Finding, failed, ok, warning
 from agent.doctor.wire import BackupLine
 from agent.files.findings import check_disk
 from agent.records.backup_directory import UnusableLink
+from agent.records.wire import Backup
 
 MAX_BACKUP_AGE = 30 * 86400.0
 """Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
@@ -51,7 +52,19 @@ async def _examine_backups(manager: BackupManager, clock: Clock) -> DoctorCheckR
     newest = backups[0] if backups else None
     line = BackupLine(newest.name, newest.path, newest.made, newest.bytes) if newest else None
     age = (clock.now() - datetime.fromisoformat(newest.made)).total_seconds() if newest else None
-    return DoctorCheckResult(check_backups(len(backups), age), {"backup": line})
+    overwritten = map(describe_overwritten, await manager.list_overwritten())
+    return DoctorCheckResult([*check_backups(len(backups), age), *overwritten], {"backup": line})
+
+
+def describe_overwritten(backup: Backup) -> Finding:
+    """Report records that this head had, and that a head from a snapshot has replaced."""
+    detail = "the database has lost records of this head, as when a head returns from a snapshot. This backup has them"
+    todo = Message(
+        "compare with `{}`. A restore discards all later writes. If the backup has the right records, run `{}`",
+        ctl("database", "restore", backup.name, "--dry-run", root=True),
+        ctl("database", "restore", backup.name, root=True),
+    )
+    return warning("backups", backup.name, detail, todo, cause="records-overwritten")
 
 
 def check_backups(count: int, age: float | None) -> list[Finding]:

@@ -26,6 +26,7 @@ log = structlog.get_logger()
 _NAME_FORMAT = "%Y%m%dT%H%M%S.%fZ.db"
 _NAME_PATTERN = re.compile(r"\d{8}T\d{6}\.\d{6}Z\.db", re.ASCII)
 _UNFINISHED_NAME = ".unfinished"
+_OVERWRITTEN = ".overwritten"
 
 _DAYS, _WEEKS = 7, 4
 """The numbers of daily and weekly backups that are kept."""
@@ -195,10 +196,25 @@ class BackupDirectory:
         write_atomically(self._marks / name, until.encode())
         return until
 
+    def mark_overwritten(self, name: str) -> None:
+        """Note that a kept backup has records which the database has lost. Also raises Unavailable."""
+        write_atomically(self._marks / f"{name}{_OVERWRITTEN}", b"")
+
+    def list_overwritten(self) -> list[Backup]:
+        """Return the backups with that mark, for as long as they are kept."""
+        marked = {mark.stem for mark in self._marks.glob(f"*{_OVERWRITTEN}")}
+        return [backup for backup in self.list_backups() if backup.name in marked and backup.kept_until]
+
+    def forget_overwritten(self) -> None:
+        """Remove those marks. With a restore, an administrator has chosen which records count."""
+        for mark in self._marks.glob(f"*{_OVERWRITTEN}"):
+            mark.unlink(missing_ok=True)
+
     def remove(self, backup: Backup, reason: str) -> None:
         """Remove a backup, and log the reason."""
         (self.path / backup.name).unlink(missing_ok=True)
         (self._marks / backup.name).unlink(missing_ok=True)
+        (self._marks / f"{backup.name}{_OVERWRITTEN}").unlink(missing_ok=True)
         log.info("Old backup removed", backup=backup.name, bytes=backup.bytes, reason=reason, **CALLER.get())
 
     def _scan(self) -> Iterator[Backup]:

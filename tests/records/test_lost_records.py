@@ -6,7 +6,9 @@ import contextlib
 import os
 import shutil
 from collections.abc import AsyncIterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +19,7 @@ from agent.records.backup_directory import BackupDirectory
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.cache_watcher import CacheWatcher
 from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey, encode_record
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.etcd.quorum_check import QuorumCheck
@@ -56,6 +59,36 @@ def bodies(path: Path) -> list[object]:
 
 def saved(state: Path) -> list[list[object]]:
     return [bodies(Path(one.path)) for one in BackupDirectory(state / "backups", SystemClock().now).list_backups()]
+
+
+def overwritten(state, clock=None):
+    return BackupDirectory(state / "backups", (clock or SystemClock()).now).list_overwritten()
+
+
+@pytest.mark.parametrize("is_same_history", [False, True])
+async def test_after_a_compaction_only_an_unknown_early_write_proves_a_loss(
+    one_etcd, client, root, tmp_path, is_same_history
+):
+    async with open_store(one_etcd, root, owner=B) as other:
+        await other.commit(Put(Kind.REPO, B, {}))
+        async with open_head(one_etcd, root if is_same_history else f"/first{root}", tmp_path) as store:
+            await store.commit(Put(Kind.IMAGE, A, LOST))
+        revision = await other.commit(Put(Kind.IMAGE, A, {}))
+    await client.call("kv/compaction", {"revision": str(revision)}, EtcdResponse)
+    async with open_head(one_etcd, root, tmp_path):
+        pass
+    assert (len(saved(tmp_path)), bool(overwritten(tmp_path))) == (1, not is_same_history)
+
+
+async def test_a_loss_is_reported_until_the_backup_expires_or_any_head_restores(one_etcd, client, root, tmp_path):
+    async with open_head(one_etcd, f"/first{root}", tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, A, LOST))
+    async with open_head(one_etcd, root, tmp_path):
+        await wait_for(lambda: overwritten(tmp_path))
+        (backup,) = overwritten(tmp_path)
+        assert not overwritten(tmp_path, SimpleNamespace(now=lambda: datetime.now(UTC) + timedelta(days=31)))
+        await replace_all_records(client, KeyLayout(root), archive.read(Path(backup.path)).rows)
+        await wait_for(lambda: not overwritten(tmp_path))
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])

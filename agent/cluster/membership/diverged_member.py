@@ -31,12 +31,13 @@ async def restart_if_diverged(
     # The claim also covers the removal, because a recovery or a leave would read the member's data.
     async with backups.exclusive("replace a member of the database") as claim:
         backup = await _back_up_member(runtime, database, registry, url)
+        await backups.mark_overwritten(backup)
         log.error(
             "Database member differs from the majority: it is replaced by a new one",
             backup=backup.name,
             todo=Worded(
                 Message(
-                    "if this head had the right records, run here: {}",
+                    "if this head had the right records, restore them, which discards later changes. Run here: {}",
                     ctl("database", "restore", backup.name, root=True),
                 )
             ),

@@ -47,6 +47,14 @@ class CacheEntry(NamedTuple):
         return Record(kind, key.uid, self.revision, _decode_body(self.stored.body), self.stored.name)
 
 
+class DiscardedRecords(NamedTuple):
+    """Former contents of the cache that etcd does not show to be a part of its history."""
+
+    archive: Archive
+    is_overwritten: bool
+    """etcd certainly has another history. Otherwise it may only have compacted that part."""
+
+
 class Cache:
     """All records and names at `revision`, which is etcd's. 0: nothing was read from etcd yet."""
 
@@ -63,8 +71,10 @@ class Cache:
         """The size of all objects as `check_objects_size` counts it."""
         self.damaged_keys: set[Key] = set()
         """Keys whose values cannot be decoded."""
-        self.discarded: list[Archive] = []
+        self.discarded: list[DiscardedRecords] = []
         """Former contents that another history of etcd has replaced. `DiskCopy` saves them as backups."""
+        self.restores = 0
+        """The number of restores of a backup that the watch has seen."""
         self._records: dict[str, dict[str, CacheEntry]] = {}
         self._names: dict[NameKey, tuple[str, int]] = {}
         """The uid for each name, and the revision of that key."""
@@ -141,6 +151,15 @@ class Cache:
             for uid, entry in self._records.get(kind, {}).items()
         )
 
+    def has_missed_write(self, keys: Iterable[KeyChange], base: int) -> bool:
+        """Return whether one of these records was written before the cache's revision, yet is not in the cache."""
+        for key, _, revision in keys:
+            if isinstance(key, RecordKey) and revision + base <= self.newest_store_revision:
+                entry = self.entry(key)
+                if entry is None or entry.revision != revision + base:
+                    return True
+        return False
+
     @property
     def store_revision(self) -> int:
         """The revision of the store."""
@@ -182,9 +201,9 @@ class Cache:
         self.has_data = True
         self._set_revision(revision)
 
-    def discard(self) -> None:
+    def discard(self, *, is_overwritten: bool) -> None:
         """Keep the present records for a backup."""
-        self.discarded.append(Archive(self.newest_store_revision, list(self.rows())))
+        self.discarded.append(DiscardedRecords(Archive(self.newest_store_revision, list(self.rows())), is_overwritten))
 
     def load_archive(self, archive: Archive) -> None:
         """Load the copy from the disk. It is used until etcd answers."""

@@ -74,7 +74,9 @@ class CacheWatcher:
             except (Compacted, _SnapshotRequired):
                 self.can_resume = False
             except NoQuorum:
-                if not self._cache.revision:
+                # The records from a join have no revision, and one member may have older ones, without this head.
+                is_from_join = self._cache.has_data and not self._cache.newest_store_revision
+                if not self._cache.revision and not is_from_join:
                     with contextlib.suppress(AgentError):
                         # A member has this on its disk. It may be newer than this head's copy.
                         await self._load_snapshot(serializable=True)
@@ -130,8 +132,17 @@ class CacheWatcher:
         if options.get("serializable") and revision + info.base < self._cache.newest_store_revision:
             return
         changes = await self._read_keys(self._client, info.generation, revision=revision, **options)
-        if self._cache.has_objects_missing_from(changes) and not await self._is_same_history(info, revision, **options):
-            self._cache.discard()
+        if info != self._cache.generation_info and msgspec.json.encode(info) == self._watched_info:
+            self._cache.restores += 1
+        elif self._cache.has_objects_missing_from(changes):
+            is_same = await self._is_same_history(info, revision, **options)
+            if is_same is None:
+                is_same_generation = info_revision + info.base <= self._cache.newest_store_revision
+                self._cache.discard(
+                    is_overwritten=is_same_generation and self._cache.has_missed_write(changes, info.base)
+                )
+            elif not is_same:
+                self._cache.discard(is_overwritten=True)
         self._cache.load_snapshot(info, info_revision, changes, revision)
         self.can_resume, self._backoff = not options.get("serializable"), 1
         log.debug("Database listed", revision=revision, keys=len(changes))
@@ -144,18 +155,18 @@ class CacheWatcher:
             if (key := self._layout.parse_key(generation, kv.key)) is not None
         ]
 
-    async def _is_same_history(self, info: GenerationInfo, newest: int, **options: Any) -> bool:
-        """Return whether etcd had the objects of the cache at the cache's revision. False if etcd cannot tell."""
-        if info != self._cache.generation_info and msgspec.json.encode(info) == self._watched_info:
-            return True  # The watch has seen this restore.
+    async def _is_same_history(self, info: GenerationInfo, newest: int, **options: Any) -> bool | None:
+        """Return whether etcd had the objects of the cache at the cache's revision. None if etcd cannot tell."""
         revision = self._cache.newest_store_revision - info.base
-        if not 0 < revision <= newest:
+        if revision <= 0:
+            return None
+        if revision > newest:
             return False
         try:
             then, _, _ = await read_generation_info(self._client, self._layout, revision=revision, **options)
             keys = await self._read_keys(self._client, then.generation, revision=revision, **options)
         except Compacted:
-            return False
+            return None
         return not self._cache.has_objects_missing_from(keys)
 
     async def _watch(self) -> None:

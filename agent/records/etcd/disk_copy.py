@@ -58,6 +58,7 @@ class DiskCopy:
         self._quorum_check = quorum_check
         self._clock = clock
         self._written_revision = 0
+        self._restores = 0
         self._has_failed = False
         self._changed, self._heads_changed = asyncio.Event(), asyncio.Event()
         self._thread = Threads("database copy")
@@ -106,9 +107,13 @@ class DiskCopy:
             return
         rows = self._cache.rows() if revision != self._written_revision or self._cache.discarded else None
         store_revision = self._cache.store_revision
+        restores = self._cache.restores
         confirmed_at = self._clock.now().timestamp() - (self._quorum_check.age or 0.0)
 
         def work() -> None:
+            if self._backups is not None and self._restores != restores:
+                BackupDirectory(self._backups, self._clock.now).forget_overwritten()
+                self._restores = restores
             self._save_discarded(path)  # If this fails, the copy keeps these records.
             if rows is not None:
                 archive.write(path, rows, store_revision)
@@ -135,8 +140,12 @@ class DiskCopy:
             name = backup_name(moment - timedelta(microseconds=len(discarded)))
             self._backups.mkdir(mode=0o700, exist_ok=True)
             fsync_path(self._backups.parent)
-            BackupDirectory(self._backups, self._clock.now).keep(name)
-            archive.write(self._backups / name, discarded[0].rows, discarded[0].revision)
+            records, is_overwritten = discarded[0]
+            directory = BackupDirectory(self._backups, self._clock.now)
+            directory.keep(name)
+            if is_overwritten:
+                directory.mark_overwritten(name)
+            archive.write(self._backups / name, records.rows, records.revision)
             archive.read(self._backups / name)
             del discarded[0]
             log.warning(
@@ -144,8 +153,8 @@ class DiskCopy:
                 backup=name,
                 todo=Worded(
                     Message(
-                        "only if heads or etcd were restored from snapshots, and this head had the right records, run "
-                        "here: {}",
+                        "only if heads or etcd were restored from snapshots, and this head had the right records, "
+                        "restore them, which discards later changes. Run here: {}",
                         ctl("database", "restore", name, root=True),
                     )
                 ),
