@@ -28,7 +28,7 @@ from agent.base.loops import BackgroundTasks, Loops
 from agent.base.state_file import JsonStateFile
 from agent.boot.build import build_boot, build_boot_disk
 from agent.cluster.build import Cluster, build_cluster
-from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.cluster.findings import merge_findings
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.membership.startup import open_membership
 from agent.compat.build import build_upgrade
@@ -125,6 +125,7 @@ async def build_agent(
         runtime, store, registry, certificate, peers, heartbeats,
         etcd_members=partial(etcd.cluster.members, probe=True) if etcd is not None else None,
         has_etcd_member=etcd.cluster.has_member if etcd is not None else None,
+        remove_second_vote=etcd.cluster.remove_second_vote if etcd is not None else None,
     )  # fmt: skip
     registry.follow(partial(_pause_restarts, services.supervisor.restarter.pauses))
     upgrade = await build_upgrade(runtime, database, registry)
@@ -176,7 +177,7 @@ async def build_agent(
         loops,
         checks,
         partial(describe_head, config.head.uid, members),
-        merge_quorum_findings,
+        partial(merge_findings, registry),
         compute_former_id,
         heartbeats.detector.is_absence_planned,
         live,

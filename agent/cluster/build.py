@@ -61,7 +61,9 @@ def build_cluster(
     find_sole_files: FindSoleFiles,
 ) -> Cluster:
     """`database` and `registry` are those that `open_membership` returned."""
-    clock, store, etcd, members = runtime.clock, database.store, database.etcd, lambda: registry.members
+    clock = runtime.clock
+    store = database.store
+    etcd = database.etcd
     client = PinnedCaClient(clock)
 
     async def check_not_copy(record: Head) -> None:
@@ -121,7 +123,7 @@ def build_cluster(
                 etcd,
                 store,
                 database.identity,
-                members,
+                registry,
                 runtime.run_id,
                 runtime.live,
                 find_sole_files,
@@ -131,7 +133,7 @@ def build_cluster(
             *ca_routes.routes(rotation),
             *peer_routes.routes(etcd, store),
         ],
-        checks=cluster_checks(database, heads.service, members, interruptions, state_disk, clock),
+        checks=cluster_checks(database, heads.service, registry, interruptions, state_disk, clock),
         metrics=[partial(member_metrics, database.members, lambda: store.has_quorum)],
         tasks=[membership.raise_bugs, partial(clock_check.run, runtime.loops)],
         periodic=periodic,

@@ -16,9 +16,11 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, rfc3339
 from agent.base.names import ETCD_UNIT
 from agent.base.state_directory import StateDirectory
+from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.cluster.member.interruptions import Interruptions
 from agent.cluster.member.versions import MemberVersions, find_missed_release, parse_version, version_problem
 from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.membership_findings import check_pending_change, explain_lost_quorum
 from agent.config.sections import EtcdConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import (
@@ -37,6 +39,7 @@ from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
 from agent.heads.voters import wanted_voters
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
@@ -81,20 +84,31 @@ class DatabaseFacts(Struct, frozen=True):
 def cluster_checks(
     database: DatabaseManager,
     heads: HeadService,
-    members: Callable[[], ClusterMembers],
+    registry: HeadRegistry,
     interruptions: Interruptions | None,
     state_disk: StateDirectory,
     clock: Clock,
 ) -> list[DoctorCheck]:
     """Return the doctor's checks of the database and its members."""
     return [
-        DoctorCheck("database", partial(_examine_database, database, heads, state_disk, clock)),
-        DoctorCheck(_MEMBERS, partial(_examine_members, database, heads, members, interruptions, clock)),
+        DoctorCheck("database", partial(_examine_database, database, registry, state_disk, clock)),
+        DoctorCheck(
+            _MEMBERS, partial(_examine_members, database, heads, lambda: registry.members, interruptions, clock)
+        ),
     ]
 
 
+def merge_findings(registry: HeadRegistry, findings: Sequence[Finding]) -> list[Finding]:
+    """Report a lost quorum once, with what the other heads have answered."""
+    try:
+        members = registry.members
+    except Unavailable:
+        return merge_quorum_findings(findings)
+    return merge_quorum_findings(findings, partial(explain_lost_quorum, members=members, evidence=registry.evidence))
+
+
 async def _examine_database(
-    database: DatabaseManager, heads: HeadService, state_disk: StateDirectory, clock: Clock
+    database: DatabaseManager, registry: HeadRegistry, state_disk: StateDirectory, clock: Clock
 ) -> DoctorCheckResult:
     store = database.store
     await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
@@ -106,7 +120,7 @@ async def _examine_database(
     uses_site_etcd = store.backend != "sqlite" and database.uses_site_etcd
     endpoints = database.config.etcd.endpoints
     facts = DatabaseFacts(store.backend, await store.size(), store.staleness, uses_site_etcd, copy_age, endpoints)
-    findings = [] if heads.problem else check_database(facts)
+    findings = [] if registry.problem else check_database(facts) + check_pending_change(registry.state)
     line = DatabaseLine(facts.kind, facts.size, facts.staleness, facts.uses_site_etcd)
     return DoctorCheckResult(findings, {"database": line})
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from agent.base.advice import Message, head
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, reword
@@ -19,8 +19,13 @@ _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""
 
 
-def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
-    """Report a lost quorum once, with the members that do not answer. Omit the findings that it causes."""
+def merge_quorum_findings(
+    findings: Sequence[Finding], explain: Callable[[Finding], Finding] = lambda lost: lost
+) -> list[Finding]:
+    """Report a lost quorum once, with the members that do not answer. Omit the findings that it causes.
+
+    `explain` adds what the other heads have answered.
+    """
     caused = [finding for finding in findings if _is_caused_by_lost_quorum(finding)]
     database = [finding for finding in caused if finding.check == "database"]
     if not database:
@@ -37,6 +42,7 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
             silent = Message.join(", ", (one if one == THIS_HEAD else head(one) for one in finding.items))
             detail = Message("{}; no answer from {}", lost.description, silent or finding.subject)
             merged = reword(lost, detail=detail, todo=finding.advice)
+    merged = explain(merged)
     cut_off = {THIS_HEAD, *(finding.subject for finding in findings if finding.check in ("heads", "links"))}
     for finding in findings:
         if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject in cut_off:

@@ -68,7 +68,7 @@ async def _evict(
         if not (force and is_planned and err.code == "two-heads"):
             raise
         if not dry_run:
-            done = await membership.recover()
+            done = await membership.recover(evicted=[head.uid for head in removed])
             recovery["records"] = RecordSource(done.source, done.reason, done.unread_data)
     uids = request.audit_fields["head_uid"] = [head.uid for head in removed]
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **cluster_view_meta(heads.cluster_view())}

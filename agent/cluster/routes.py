@@ -36,9 +36,9 @@ from agent.database.backups import BackupManager
 from agent.database.wire import MAKE_BACKUP
 from agent.heads.service import HeadService
 from agent.heads.sole_files import FindSoleFiles, sole_files_meta, try_find_sole_files
+from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
 from agent.records.wire import Backup
-from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
@@ -51,21 +51,21 @@ async def show_cluster_info(
     etcd: MemberSupervisor | None,
     store: RecordStore,
     identity: Callable[[], HeadIdentity],
-    members: Callable[[], ClusterMembers],
+    registry: HeadRegistry,
     run_id: str,
     live: LiveConfig,
 ) -> Result:
     """Show what a head must know before it joins. Nothing here is secret.
 
-    With `uid`, the answer has this head's signature of that head's CA. Heads request it here because they may not trust
-    each other's CA yet.
+    With `uid`, the answer has this head's signature of that head's CA, and what it knows about that head's membership.
+    Heads ask here because they may not trust each other's CA yet, or any more.
     """
     own, uid = identity(), request.query_param("uid")
     signature = await disks.state.run(etcd.cross_sign_ca, uid) if etcd is not None and uid else None
     return Result(
         ClusterInfo(
             uid=own.uid,
-            cluster=members().cluster,
+            cluster=registry.members.cluster,
             store=store.backend,
             version=__version__,
             ca_pem=own.ca_pem,
@@ -74,6 +74,7 @@ async def show_cluster_info(
             etcd_peer_url=etcd.peer_url if etcd is not None else None,
             signature=signature,
             signed_by=tuple(etcd.accepted_by) if etcd is not None else (),
+            membership=await registry.report_membership(uid) if uid else None,
         )
     )
 
@@ -163,7 +164,7 @@ def routes(
     etcd: MemberSupervisor | None,
     store: RecordStore,
     identity: Callable[[], HeadIdentity],
-    members: Callable[[], ClusterMembers],
+    registry: HeadRegistry,
     run_id: str,
     live: LiveConfig,
     find_sole_files: FindSoleFiles,
@@ -171,7 +172,7 @@ def routes(
 ) -> list[Route]:
     """Return the routes of the membership. `run_id` identifies this run of the agent."""
     return [
-        show_cluster_info.bind(disks, etcd, store, identity, members, run_id, live),
+        show_cluster_info.bind(disks, etcd, store, identity, registry, run_id, live),
         show_join_info.bind(join_server),
         add_head.bind(join_server),
         join.bind(membership),

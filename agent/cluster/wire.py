@@ -62,6 +62,8 @@ class JoinResult(Struct, frozen=True):
     by: str
     already: bool
     steps: list[Step]
+    backup: Backup | None = None
+    """Of the records that this head had before. Null if it had no objects."""
 
 
 class LeaveResult(Struct, frozen=True):

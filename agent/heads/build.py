@@ -50,9 +50,11 @@ def build_heads(
     *,
     etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None,
     has_etcd_member: Callable[[str], Awaitable[bool]] | None,
+    remove_second_vote: Callable[[MaintenanceLock, str], Awaitable[None]] | None,
 ) -> Heads:
-    """The two functions about etcd are None unless the agents run it."""
+    """The three functions about etcd are None unless the agents run it."""
     live, clock, members = runtime.live, runtime.clock, lambda: registry.members
+    lock: MaintenanceLock = MaintenanceLock(store, registry.self_uid, clock, lambda uid: peer_status.is_gone(uid))
     service = HeadService(
         store,
         registry,
@@ -62,6 +64,7 @@ def build_heads(
         etcd_members,
         has_etcd_member,
         heartbeats.firewall,
+        partial(remove_second_vote, lock) if remove_second_vote else None,
     )
     registry.follow(write_ca_file)
     pinned_ca_client = PinnedCaClient(clock)
@@ -88,7 +91,7 @@ def build_heads(
         service=service,
         peer_status=peer_status,
         peer_clocks=peer_clocks,
-        lock=MaintenanceLock(store, registry.self_uid, clock, peer_status.is_gone),
+        lock=lock,
         certificate_checks=certificate_checks(
             certificate.identity, certificate.site_certificate, store, service, members, clock
         ),

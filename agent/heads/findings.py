@@ -270,7 +270,8 @@ def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Findin
     """Report heads of this cluster that run in another one, and heads that still run in this head's former cluster."""
     todo = Message(
         "choose the side whose records count, and run there `{}`. On each head of the other "
-        "side, run `{}` unless it is alone, and then the printed command with --force",
+        "side, run `{}` unless it is alone or has no quorum, and then the printed command with --force, which "
+        "discards that side's records",
         ctl("token", "--join", root=True),
         ctl("leave", on="other"),
     )

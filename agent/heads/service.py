@@ -74,8 +74,9 @@ class HeadService:
         get_etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None,
         has_etcd_member: Callable[[str], Awaitable[bool]] | None = None,
         firewall: FirewallCheck | None = None,
+        remove_second_vote: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
-        """`get_etcd_members` and `has_etcd_member` ask the heads' own etcd. They are None if there is no such etcd."""
+        """The three functions about members are those of the heads' own etcd, and None without one."""
         self._store = store
         self._registry = registry
         self._clock = clock
@@ -84,6 +85,7 @@ class HeadService:
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
         self._firewall = firewall
+        self._remove_second_vote = remove_second_vote
         self._eviction_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._tokens = TokenStore(store, registry, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed, implied=lambda *_: ())
@@ -224,17 +226,24 @@ class HeadService:
     async def _remove(self, uid: str, expect: int | None, *, only_down: bool) -> Record:
         check_quorum(self._store.staleness)
 
-        async def attempt() -> tuple[Record, bool]:
+        async def check() -> Record:
             record = await self._records.get_at_revision(uid, expect)
             if self._get_etcd_members is not None and (why := removal_refusal(await self._get_etcd_members(), uid)):
                 raise Conflict(Message("cannot remove the {}: {}", advice.head(uid, "head "), why), code="quorum")
             if only_down and (reason := self._reason_to_keep(uid, self.observed_view())):
                 raise Conflict(reason)
+            return record
+
+        async def attempt() -> tuple[Record, bool]:
+            record = await check()
             if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
             await self._commit_removal(record, Delete(Kind.HEAD, uid, record.revision))
             return record, True
 
+        if self._remove_second_vote is not None:
+            await check()
+            await self._remove_second_vote(uid)
         record, is_gone = await retry_on_stale_revision(attempt, expect)
         audit_log.log_removed(record)
         await self._tokens.revoke_issued_by(uid)  # One commit may not have had room for all.

@@ -7,6 +7,8 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
+from agent.base import advice
+from agent.base.advice import Message, Text
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.tls.cluster_members import Head
 
@@ -97,6 +99,23 @@ def next_member_change(
     return EtcdMemberChange(MemberAction.ADD, candidates[0]) if candidates and learner is None else None
 
 
+def next_deputy_change(
+    uid: str, heads: Mapping[str, Head], members: Sequence[EtcdMemberStatus], up: Collection[str], down: Collection[str]
+) -> EtcdMemberChange | None:
+    """Return the change that the head `uid` makes because the agent beside etcd's leader is down, or None.
+
+    The first voter that is up and stays is the deputy. It only removes, so that leaves and evictions end: a new member
+    would need the signature of the agent that is down.
+    """
+    if not any(member.is_leader and member.head_uid in down for member in members):
+        return None
+    staying = {other for other, head in heads.items() if head.peer_url and not head.evicted and other in up}
+    if uid != min(staying & {member.head_uid for member in members if member.is_voter}, default=None):
+        return None
+    change = next_member_change(heads, members, up, down, connected=False)
+    return change if change and change.action in (MemberAction.REMOVE, MemberAction.DELETE_RECORD) else None
+
+
 def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMemberStatus]) -> EtcdMemberChange | None:
     """Give a member the URL that its head wants. etcd refuses a URL that another member has.
 
@@ -129,7 +148,7 @@ def may_close_connections(voters: Sequence[str], trusted: Collection[str], waite
     return sum(uid in trusted for uid in voters) >= needed
 
 
-def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> str | None:
+def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> Text | None:
     """Return why the etcd member of this head cannot be removed now, or None.
 
     A majority of the others must answer afterwards. The caller has checked that there is a quorum now: this member may
@@ -144,8 +163,10 @@ def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> str | Non
     answering = sum(bool(member.healthy) for member in rest)
     if answering < quorum_size(len(rest)):
         heads = "head" if len(rest) == 1 else "heads"
-        return (
+        silent = Message.join(", ", (advice.head(member.head_uid) for member in rest if not member.healthy))
+        reason = (
             f"the database would lose its quorum: {answering} of the other {len(rest)} {heads} that hold it "
             f"{'answers' if answering == 1 else 'answer'}, and {quorum_size(len(rest))} must"
         )
+        return Message("{}. There is no answer from {}", reason, silent)
     return None

@@ -13,6 +13,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
+from agent.peers.membership_state import MembershipReport, OwnMembership, membership_id
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind, Record
 from agent.records.record_schema import is_uid, json_roundtrip
@@ -24,6 +25,8 @@ log = structlog.get_logger()
 MAX_CHANGES = 64
 """The number of changes that the cluster's record keeps."""
 _FIELD = "member_changes"
+_FORMER_FIELD = "ended_memberships"
+"""A head that continues alone begins a cluster with a new id. This field has the ends that it knew before."""
 
 
 class ChangeKind(StrEnum):
@@ -45,6 +48,12 @@ class MemberChange(Struct, frozen=True):
     """The uid of the head that made the change."""
 
 
+class _EndedMembership(Struct, frozen=True):
+    head: str
+    id: str
+    by_force: bool = False
+
+
 def read_changes(cluster: Record) -> list[MemberChange]:
     """Return the changes in the cluster's record, the oldest first. An invalid field has none."""
     try:
@@ -52,6 +61,68 @@ def read_changes(cluster: Record) -> list[MemberChange]:
     except msgspec.ValidationError:
         return []
     return [change for change in changes if is_uid(change.by)]
+
+
+def _read_ended(cluster: Record) -> list[_EndedMembership]:
+    try:
+        ended = msgspec.convert(cluster.body.get(_FORMER_FIELD, []), list[_EndedMembership])
+    except msgspec.ValidationError:
+        ended = []
+    for change in read_changes(cluster):
+        if change.kind is not ChangeKind.JOINED:
+            ended.append(_EndedMembership(change.head, membership_id(cluster.body["id"], change.joined)))
+    return ended
+
+
+def carry_ended(cluster: Record, evicted_by_force: Mapping[str, Head]) -> dict[str, object]:
+    """Return the fields that the record of a new cluster takes over, so that removed heads can still learn it."""
+    ended = _read_ended(cluster)
+    for uid, head in evicted_by_force.items():
+        ended.append(_EndedMembership(uid, membership_id(cluster.body["id"], head.joined), by_force=True))
+    return {_FORMER_FIELD: json_roundtrip(ended[-MAX_CHANGES:])}
+
+
+def build_joined_cluster(cluster_id: str, join: MemberChange) -> Record:
+    """Return the cluster's record as far as a head knows it from its own join."""
+    return Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, {"id": cluster_id, _FIELD: json_roundtrip([join])})
+
+
+def report_membership(cluster: Record, uid: str, *, is_listed: bool, has_quorum: bool) -> MembershipReport:
+    """Return what the cluster's record says about a head."""
+    ended = [one for one in _read_ended(cluster) if one.head == uid]
+    return MembershipReport(
+        is_listed=is_listed,
+        has_quorum=has_quorum,
+        joined=_list_joins(cluster, uid),
+        ended=tuple(one.id for one in ended if not one.by_force),
+        ended_by_force=tuple(one.id for one in ended if one.by_force),
+    )
+
+
+def describe_own_membership(cluster: Record, members: ClusterMembers) -> OwnMembership:
+    """Return this head's present membership or, without a record, its last one."""
+    uid = members.self_uid
+    if own := members.heads.get(uid) or members.evicted.get(uid):
+        joined = own.joined
+    else:
+        joined = next((change.joined for change in reversed(read_changes(cluster)) if change.head == uid), None)
+    own_id = membership_id(members.cluster, joined)
+    joins = _list_joins(cluster, uid)
+    return OwnMembership(
+        cluster=members.cluster,
+        id=own_id,
+        # If this head's list is truncated, a complete one is older than it.
+        is_join_recorded=joins is None or own_id in joins,
+        has_one_partner=len(members.heads.keys() - {uid}) == 1,
+    )
+
+
+def _list_joins(cluster: Record, uid: str) -> tuple[str, ...] | None:
+    changes = read_changes(cluster)
+    if len(changes) >= MAX_CHANGES:
+        return None
+    joins = (change for change in changes if change.kind is ChangeKind.JOINED and change.head == uid)
+    return tuple(membership_id(cluster.body["id"], change.joined) for change in joins)
 
 
 async def build_change_entry(

@@ -41,16 +41,6 @@ class PeerResponse:
             return None
         return date if date.tzinfo is not None else None
 
-    def may_predate(self, moment: datetime) -> bool:
-        """Return whether the other head has no quorum, and may have had none since `moment`."""
-        if "X-Stale" not in self.headers:
-            return False
-        try:
-            age = int(self.headers["X-Stale"]) + 1  # The header is rounded down.
-        except ValueError:
-            return True
-        return self.date is None or age > (self.date - moment).total_seconds()
-
     @property
     def reason(self) -> str:
         """The reason of the error, shortened and without control characters."""

@@ -11,6 +11,7 @@ from agent.base.environment import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
 from agent.base.formatting import rfc3339
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.membership_state import MembershipState
 from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
@@ -44,7 +45,9 @@ class TokenStore:
 
     async def add(self, claims: Claims) -> None:
         """Add the record of a new token, and delete surplus records of expired tokens."""
-        if self._registry.is_leaving:  # Its tokens are already revoked.
+        if problem := self._registry.problem:
+            raise Unavailable(problem, code="removed")
+        if self._registry.state is MembershipState.LEAVING:  # Its tokens are already revoked.
             raise Unavailable("cannot make a token: this head is leaving its cluster. Try again later", code="changing")
         record = TokenRecord(claims.subject, tuple(sorted(claims.permissions)), claims.issuer, rfc3339(claims.expires))
         now = rfc3339(self._clock.now())

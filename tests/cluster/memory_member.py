@@ -16,6 +16,7 @@ from agent.database.backups import BackupManager
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.wire import RecordSource
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.membership_state import Evidence
 from agent.records.record import Kind, Record
 from agent.records.record_store import Put
 from agent.tls.certificate_authority import make_ca
@@ -48,7 +49,8 @@ def voter(uid: str, *, healthy: bool = True) -> EtcdMemberStatus:
 class FakeDatabase:
     """A fake of `DatabaseManager`."""
 
-    def __init__(self, store: InterleavedStore, memberships: MembershipDirectories) -> None:
+    def __init__(self, store: InterleavedStore, memberships: MembershipDirectories, registry: HeadRegistry) -> None:
+        self.registry = registry
         self.store = store
         self.memberships = memberships
         self.membership_directory = memberships.current()
@@ -99,8 +101,9 @@ class FakeDatabase:
         await self._interleave("remove_own_member")
         self.etcd_members = [one for one in self.etcd_members if one.head_uid != ME]
 
-    async def is_listed(self) -> bool:
-        return not self.is_evicted
+    async def ask_other_heads(self) -> None:
+        if self.is_evicted:
+            self.registry.record_evidence({PEER: Evidence.REMOVED})
 
 
 class MemoryMember:
@@ -113,7 +116,7 @@ class MemoryMember:
         self.registry = HeadRegistry(self.store, ME, self.clock, shared=True)
         self.registry.own_head = HEADS[ME]
         self.memberships = MembershipDirectories(state)
-        self.database = FakeDatabase(self.store, self.memberships)
+        self.database = FakeDatabase(self.store, self.memberships, self.registry)
         self.backups = BackupManager(
             DISKS, self.store, state / "backups", LiveConfig(Config()), self.clock, self.registry.load
         )

@@ -16,6 +16,7 @@ from agent.base.loops import Pause
 from agent.cluster.ca.rotation import TURN_TIMEOUT, CaRotation
 from agent.cluster.state.ca_files import CaFiles
 from agent.cluster.state.directories import Membership
+from agent.peers.membership_state import Evidence
 from agent.peers.messages import PeerResponse
 from agent.records.record import Kind
 from agent.records.record_store import Delete
@@ -129,7 +130,7 @@ async def test_of_two_simultaneous_requests_the_second_is_refused(member: Member
 
 
 async def test_an_evicted_head_does_not_rotate(member: Member) -> None:
-    member.registry.set_evicted_by_peers(is_denied=True)
+    member.registry.record_evidence({PEER: Evidence.REMOVED})
     assert await member.refusal() == "unavailable"
 
 

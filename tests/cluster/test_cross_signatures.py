@@ -1,4 +1,4 @@
-"""Which signatures of other heads this head keeps, and whose word it takes that it was removed."""
+"""Which signatures of other heads this head keeps."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agent.base.errors import Unavailable
 from agent.cluster.member.cross_signatures import CrossSignatures
 from agent.peers.messages import PeerResponse
 from tests.cluster.memory_member import HEADS
-from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID
+from tests.support.fakes.cluster_members import CLUSTER, ME, PEER
 from tests.support.machine.disks import DISKS
 
 TWO_HEADS = {uid: HEADS[uid] for uid in (ME, PEER)}
@@ -75,48 +75,8 @@ async def test_a_stored_signature_is_checked_again_after_a_restart(peers: Peers,
     assert signatures.signers == signers
 
 
-@pytest.mark.parametrize(
-    ("others", "is_listed"), [([OTHER], False), ([PEER, OTHER], True), ([PEER, OTHER, UNKNOWN_UID], False)]
-)
-async def test_it_takes_two_heads_to_outvote_one_that_lists_this_head(
-    peers: Peers, others: list[str], *, is_listed: bool
-) -> None:
-    assert await peers.start_agent().is_listed(dict.fromkeys(others, HEADS[PEER])) == is_listed
-
-
-@pytest.mark.parametrize(("status", "url"), [(None, HEADS[OTHER].url), (503, HEADS[OTHER].url), (200, None)])
-async def test_a_head_that_gives_no_answer_does_not_deny_this_head(
-    peers: Peers, status: int | None, url: str | None
-) -> None:
+@pytest.mark.parametrize(("status", "url"), [(None, HEADS[PEER].url), (503, HEADS[PEER].url), (200, None)])
+async def test_a_head_that_gives_no_answer_has_no_data(peers: Peers, status: int | None, url: str | None) -> None:
     peers.status = status
-    assert await peers.start_agent().is_listed({OTHER: replace(HEADS[OTHER], url=url)})
-
-
-A_MINUTE_LATER = "Thu, 01 Jan 2026 12:01:00 GMT"
-
-
-@pytest.mark.parametrize("others", [[OTHER], [PEER, OTHER, UNKNOWN_UID]])
-@pytest.mark.parametrize(
-    ("joined", "headers", "is_listed"),
-    [
-        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "3600"}, True),
-        ("2026-01-01T12:00:00.500Z", {"Date": A_MINUTE_LATER, "X-Stale": "59"}, True),
-        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "58"}, False),
-        ("2036-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER}, False),
-        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "9" * 400}, True),
-        ("2026-01-01T12:00:00.000Z", {"Date": A_MINUTE_LATER, "X-Stale": "long"}, True),
-        ("2026-01-01T12:00:00.000Z", {"X-Stale": "5"}, True),
-        ("2026-01-01", {"Date": A_MINUTE_LATER, "X-Stale": "5"}, False),
-        (None, {"Date": A_MINUTE_LATER, "X-Stale": "5"}, False),
-    ],
-)
-async def test_a_list_from_before_the_join_does_not_deny_this_head(peers, others, joined, headers, is_listed):
-    peers.headers = dict.fromkeys(others, headers)
-    heads = {ME: replace(HEADS[ME], joined=joined), **dict.fromkeys(others, HEADS[PEER])}
-    assert await peers.start_agent().is_listed(heads) == is_listed
-
-
-async def test_a_head_that_lists_this_head_counts_whatever_its_clock_says(peers):
-    peers.headers = {PEER: {"Date": A_MINUTE_LATER, "X-Stale": "3600"}}
-    heads = {**HEADS, ME: replace(HEADS[ME], joined="2026-01-01T12:00:00.000Z")}
-    assert await peers.start_agent().is_listed(heads)
+    answers = await peers.start_agent().ask_all([PEER], {PEER: replace(HEADS[PEER], url=url)})
+    assert answers[PEER].data == {}

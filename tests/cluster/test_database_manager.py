@@ -43,7 +43,7 @@ class Member:
 
     def __init__(self) -> None:
         self.data_directory = DATA
-        self.is_removed = False
+        self.is_shut_out = False
         self.log_revision: int | None = 7
         self.file_revision: int | None = 6
         self.store = Store()
@@ -65,8 +65,8 @@ class Member:
     async def require_binary(self) -> None:
         raise Unavailable("there is no etcd")
 
-    async def is_listed(self) -> bool:
-        return not self.is_removed
+    async def ask_other_heads(self) -> None:
+        self.is_shut_out = True
 
 
 @pytest.fixture
@@ -88,7 +88,7 @@ def member() -> Member:
 async def test_data_that_cannot_be_read_are_reported(member, log, file, is_removed, revision, source, unread):
     member.log_revision = log
     member.file_revision = file
-    member.is_removed = is_removed
+    member.is_shut_out = is_removed
     origin = await member.database.load_newest_records()
     assert (member.store.revision, origin.source, origin.unread_data) == (revision, source, unread)
 
@@ -106,8 +106,8 @@ async def test_records_that_have_changed_since_are_not_those_of_the_member(membe
 
 
 async def test_a_change_of_the_membership_learns_of_an_eviction(member: Member) -> None:
-    member.is_removed = True
-    assert not await member.database.is_listed()
+    await member.database.ask_other_heads()
+    assert member.is_shut_out
 
 
 async def test_a_change_of_the_membership_learns_that_etcd_is_missing(member: Member) -> None:

@@ -165,7 +165,9 @@ class Member(MemoryMember):
         """The interruptions of the member that wait for their turn."""
 
     async def request(self, *_: object, **__: object) -> PeerResponse:
-        return PeerResponse(200, {"data": self.answer()})
+        return PeerResponse(
+            200, {"data": {"uid": PEER, "store": ETCD, "version": "0.7.0", "ca_pem": "", **self.answer()}}
+        )
 
     async def reconcile(self) -> None:
         interruptions = SimpleNamespace(
@@ -237,9 +239,10 @@ async def test_a_member_is_not_stopped_as_removed_if_the_quorum_has_just_returne
 
     await member.reconcile()
     member.store.staleness = 60.0
+    member.clock.move(60)
     member.answer = deny
     await member.reconcile()
-    assert (member.supervisor.is_removed, member.unit.stops) == (False, 0)
+    assert (member.registry.state, member.unit.stops) == ("member", 0)
 
 
 @pytest.mark.timeout(60)  # No other head would end the wait.
@@ -376,6 +379,7 @@ async def test_a_head_that_the_others_deny_stops_its_member_and_no_longer_asks_t
     await member.reconcile()
     assert member.etcd.urls != [OWN_URL]
     member.store.staleness = 60.0
+    member.clock.move(60)
     member.answer = lambda: {"cluster": CLUSTER}
     with pytest.raises(Unavailable) as refused:
         await member.reconcile()

@@ -14,20 +14,21 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from agent.base.errors import AgentError, Conflict, Forbidden, PreconditionFailed, Unavailable
+from agent.base.errors import AgentError, Conflict, Forbidden, PreconditionFailed, TimedOut, Unavailable
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinResponse
 from agent.cluster.membership.manager import MembershipManager
 from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.config.mode import DEV_ADDRESS
 from agent.heads.wire import RecordSource
+from agent.peers.membership_state import Evidence
 from agent.records.record import Kind
 from agent.records.record_store import ETCD, SQLITE, Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import Claims
 from tests.base.skipping_loop import without_waiting
-from tests.cluster.memory_member import HEADS, MemoryMember
+from tests.cluster.memory_member import HEADS, MemoryMember, voter
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
@@ -51,9 +52,13 @@ class InvitingCluster:
         self.heads: dict[str, dict[str, Any]] = {}
         self.site_etcd = False
         self.refusal: AgentError | None = None
+        self.evidence = Evidence.NONE
 
     async def fetch_cluster_info(self, parameters: JoinParameters) -> tuple[ClusterInfo, HeadEndpoint]:
         return ClusterInfo(self.uid, self.cluster, ETCD, "0.5.0", ""), HeadEndpoint(parameters.url, "")
+
+    async def fetch_evidence(self, *_: object) -> Evidence:
+        return self.evidence
 
     async def fetch_heads(self, *_: object) -> JoinResponse:
         return JoinResponse(self.cluster, "e7cd", self.heads, self.site_etcd)
@@ -188,7 +193,7 @@ async def test_a_head_that_leaves_has_a_backup_and_no_valid_tokens(member: Membe
 @pytest.mark.parametrize("knows_it", [False, True])
 async def test_an_evicted_head_leaves_without_a_write(member: Member, *, knows_it: bool) -> None:
     member.database.is_evicted = not knows_it
-    member.registry.set_evicted_by_peers(is_denied=knows_it)
+    member.registry.record_evidence({PEER: Evidence.REMOVED} if knows_it else {})
     revision = member.store.revision
     await member.manager.leave()
     assert (member.store.revision, member.restarts) == (revision, 1)
@@ -440,3 +445,54 @@ async def test_a_head_does_not_join_if_another_has_just_joined_it(member: Member
     await member.registry.load()
     member.database.meanwhile["pause_writes"] = partial(member.load, PEER)
     assert await member.refusal(member.manager.join(INVITATION)) == "joined-elsewhere"
+
+
+@pytest.mark.parametrize("has_objects_in", ["its copy", "its member alone"])
+async def test_a_join_to_a_cluster_from_before_this_head_needs_force(member, has_objects_in):
+    async def add_image():
+        member.store.staleness = None
+        await member.store.commit(IMAGE)
+        member.store.staleness = NO_QUORUM
+
+    member.store.staleness = NO_QUORUM
+    if has_objects_in == "its copy":
+        await add_image()
+    else:
+        member.database.meanwhile["pause_writes"] = add_image
+    member.inviting.cluster = CLUSTER
+    member.inviting.evidence = Evidence.NEVER_JOINED
+    assert await member.refusal(member.manager.join(INVITATION)) == "has-objects"
+    assert [(await member.manager.join(FORCED)).backup] == await member.backups.list_backups()
+
+
+async def test_a_head_from_before_the_cluster_is_not_told_that_it_is_a_member(member):
+    await member.store.commit(Delete(Kind.HEAD, PEER), Delete(Kind.HEAD, OTHER), IMAGE)
+    await member.registry.load()
+    member.inviting.list_this_head()
+    assert await member.refusal(member.manager.join(INVITATION)) == "has-objects"
+
+
+@pytest.mark.parametrize(
+    ("partner", "evidence", "may_join"),
+    [(UNKNOWN_UID, Evidence.CONFIRMED, True), (UNKNOWN_UID, Evidence.LISTED, False), (PEER, Evidence.CONFIRMED, False)],
+)
+async def test_a_member_joins_again_only_if_it_cannot_find_a_working_cluster(member, partner, evidence, may_join):
+    member.store.staleness = NO_QUORUM
+    member.inviting.list_this_head()
+    member.inviting.heads[partner] = to_builtins(HEADS[PEER])
+    member.inviting.evidence = evidence
+    with contextlib.suppress(Conflict):
+        await member.manager.join(INVITATION)
+    assert member.restarts == may_join
+
+
+@without_waiting
+async def test_a_stalled_leave_names_the_silent_head_and_goes_on(tmp_path):
+    member = Member(tmp_path, ETCD)
+    await member.load(ME, PEER, OTHER)
+    async with member.held_in("remove_own_member", member.manager.leave()) as leaving:
+        member.database.etcd_members = [voter(ME), voter(PEER, healthy=False), voter(OTHER)]
+        with pytest.raises(TimedOut, match=f"through {PEER}\\."):
+            await leaving
+        assert member.registry.state == "leaving"
+    await wait_for(lambda: member.restarts)

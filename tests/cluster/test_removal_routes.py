@@ -34,7 +34,8 @@ class Api(AllowAll):
     def identify_peer(self, request: object) -> Caller:
         return self.caller
 
-    async def recover(self) -> RecordSource:
+    async def recover(self, evicted) -> RecordSource:
+        assert evicted
         self.recoveries += 1
         return RecordSource("copy", "the member has no newer records")
 

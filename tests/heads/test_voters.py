@@ -16,6 +16,7 @@ from agent.heads.voters import (
     EtcdMemberChange,
     MemberAction,
     may_close_connections,
+    next_deputy_change,
     next_member_change,
     quorum_size,
     removal_refusal,
@@ -299,3 +300,12 @@ def test_a_member_that_lags_gets_neither_a_vote_nor_the_lead() -> None:
 
 def test_the_record_of_an_evicted_head_stays_while_it_has_the_only_member() -> None:
     assert next_member_change(_heads(a=True), _voters(A), {A}, (), connected=True) is None
+
+
+@pytest.mark.parametrize(("down", "deputies"), [("", ""), (A, B), (A + B, C), (B, "")])
+def test_one_voter_removes_members_while_the_agent_of_the_leader_is_down(down, deputies):
+    up = {A, B, C, D} - set(down)
+    members = [*_voters(A, B, C), _learner(D)]
+    acting = [uid for uid in up if next_deputy_change(uid, _heads(A, B, C, d=True), members, up, set(down))]
+    assert acting == list(deputies)
+    assert not any(next_deputy_change(uid, _heads(A, B, C, D), members[:3], up, set(down)) for uid in up)

@@ -10,7 +10,7 @@ import pytest
 
 from agent import __version__
 from tests.support.booted.installing import answering, dpkg, platform
-from tests.support.heads.cluster import Cluster, everywhere
+from tests.support.heads.cluster import Cluster, everywhere, says_removed
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release
@@ -124,9 +124,20 @@ def test_a_new_head_rotates_its_ca_beside_old_ones(cluster):
     wait_until_well(cluster)
 
 
-def test_each_version_leaves_the_other(cluster):
+def evict_and_rejoin(cluster, head, by):
+    by.run("cw-headctl", "heads", "evict", head.uid, "--yes", timeout=120)
+    wait_for(lambda: says_removed(head), f"{head.name} to learn of its eviction", 60)
+    cluster.rejoin(head, force=False)
+    for one in cluster.heads:
+        wait_for(lambda one=one: one.api("GET", "/readyz").status == 200, f"{one.name} to have its vote", 60)
+
+
+def test_each_version_evicts_and_leaves_the_other(cluster, earlier, previous):
     old, new, late = cluster.heads
     for head in (late, new):
+        if earlier == previous:  # With three heads, and then with two.
+            evict_and_rejoin(cluster, new, by=old)
+            evict_and_rejoin(cluster, old, by=new)
         head.run("cw-headctl", "leave", "--yes", timeout=120)
         cluster.heads.remove(head)
         cluster.settled()

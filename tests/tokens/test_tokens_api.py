@@ -165,6 +165,7 @@ async def test_peerurl_has_no_secret(here: LocalHead, tls: TlsSessions) -> None:
     assert status == 200
     data = body["data"]
     assert data.pop("etcd_peer_url") is None
+    assert data.pop("membership") is None
     assert set(data) == {"peer_url", "uid", "cluster", "store", "version", "ca_pem", "run", "signature", "signed_by"}
     assert (data["uid"], data["cluster"], data["store"]) == (here.uid, here.members().cluster, "sqlite")
     assert data["ca_pem"] == here.identity.ca_pem

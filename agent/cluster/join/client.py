@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import hashlib
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -35,9 +36,11 @@ from agent.cluster.join.protocol import (
     JoinRequest,
     JoinResponse,
     check_clocks,
+    weigh_answer,
 )
 from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.message import PROTOCOL
+from agent.peers.membership_state import Evidence, OwnMembership
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
@@ -101,6 +104,12 @@ class JoinClient:
             check_clocks(self._clock.now(), time)
         answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", DESCRIBE_AGENT.path)
         return _decode_answer(answer, ClusterInfo, error), endpoint
+
+    async def fetch_evidence(self, endpoint: HeadEndpoint, uid: str, own: OwnMembership) -> Evidence:
+        """Ask the head what it knows about this head's present membership."""
+        path = DESCRIBE_AGENT.query(uid=uid).path
+        answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", path)
+        return weigh_answer(own, answer, member_for=math.inf)  # It has just made a token, and that is a write.
 
     async def fetch_heads(self, endpoint: HeadEndpoint, token: str) -> JoinResponse:
         """Fetch the list of heads. Raises the error of the cluster if it refuses the token."""

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Annotated, Any
 from urllib.parse import urlsplit
 
+import msgspec
 from msgspec import Meta, Struct
 
 from agent.base.advice import Message, command
@@ -19,6 +20,9 @@ from agent.base.errors import Conflict
 from agent.base.formatting import rfc3339
 from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
+from agent.peers.membership_state import Evidence, MembershipReport, OwnMembership, weigh_report
+from agent.peers.messages import PeerResponse
+from agent.records.record_store import ETCD
 from agent.web.token_claims import LEEWAY
 
 EtcdClusterId = Annotated[str, Meta(pattern="^[0-9a-fA-F]*$")]
@@ -84,6 +88,19 @@ class ClusterInfo(Struct, frozen=True):
     """A certificate for the caller's CA, signed by this head, PEM. None if the caller is no head of the cluster."""
     signed_by: tuple[str, ...] = ()
     """The heads whose etcd members accept the member of this head."""
+    membership: MembershipReport | None = None
+    """What this head's records say about the head in `?uid=`. Heads before 0.8.0 do not send it."""
+
+
+def weigh_answer(own: OwnMembership, answer: PeerResponse, member_for: float) -> Evidence:
+    """Return what an answer to GET /head/peerurl?uid= shows. `member_for` is that of `weigh_report`."""
+    try:
+        info = msgspec.convert(answer.data, ClusterInfo)
+    except msgspec.ValidationError:
+        return Evidence.NONE
+    implied = MembershipReport(is_listed=bool(info.signature), has_quorum="X-Stale" not in answer.headers)
+    report = info.membership or implied
+    return weigh_report(own, report, cluster=info.cluster, uses_etcd=info.store == ETCD, member_for=member_for)
 
 
 def check_protocol(protocol: int, version: str, own_version: str) -> None:

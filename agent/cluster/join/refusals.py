@@ -51,6 +51,29 @@ def explain_reinstalled(uid: str, *, has_quorum: bool) -> Message:
     )
 
 
+def advise_keeping_records(restored: str) -> Message:
+    """Return how a head without a quorum keeps the records that the head `restored` has lost."""
+    return Message(
+        "start the other heads, if there are any. If that brings no quorum, run here `{}`, and then `{}`. On {}, run "
+        "the printed command with --force, which discards what was written there since it came back",
+        ctl("database", "recover", root=True),
+        ctl("token", "--join", root=True),
+        head(restored),
+    )
+
+
+def explain_restored(uid: str, objects: int) -> Message:
+    """Return the refusal to join the head `uid`, whose records are from before this head joined."""
+    return Message(
+        "cannot join: {} has gone back to a time before this head joined, as after a snapshot. Its records would "
+        "replace the {} images, boot configurations or repositories of this head. To keep these, {}. To discard them "
+        "instead, add --force here. A backup is written first",
+        head(uid),
+        objects,
+        advise_keeping_records(uid),
+    )
+
+
 def explain_joined(others: Sequence[str], *, is_same_cluster: bool, has_quorum: bool) -> Message:
     """Return the refusal of a head that is in a cluster with the heads `others`."""
     if is_same_cluster:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
@@ -17,7 +18,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.voters import EtcdMemberChange, MemberAction, next_member_change
+from agent.heads.voters import EtcdMemberChange, MemberAction, next_deputy_change, next_member_change
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.etcd.client import EtcdClient
@@ -26,6 +27,7 @@ from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.etcd.progress import STATUS_TIMEOUT, MemberState, ProgressTracker
 from agent.records.etcd.tls import proxy_url
+from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
 from agent.records.record_store import Delete, RecordStore
 from agent.tls.client_errors import describe_error
@@ -37,6 +39,9 @@ PROMOTION_TIMEOUT, LEARNER_TIMEOUT = 8.0, 60.0
 """Seconds after which other changes no longer wait for a learner, and after which another head gets its place."""
 REFUSAL_TIMEOUT = 20.0
 """Seconds after which a refused change is a fault. etcd refuses all for five seconds after a member has connected."""
+SECOND_VOTE_TIMEOUT = 8.0
+"""Seconds for which an eviction tries to remove one of two voters first. Then the head loses its access anyway."""
+_RETRY_DELAY = 0.3
 _CHANGES_OF_VOTES = (MemberAction.PROMOTE, MemberAction.MOVE_LEADER)
 
 
@@ -128,15 +133,17 @@ class MemberChanger:
         """Return the next change if this agent has to make it. `status`: the state of this head's member."""
         if status is None:
             return None
+        members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
+        heads = self._all_heads()
+        view = cluster_view()
+        up = view.heads_in_state(HeadState.UP)
+        down = view.heads_in_state(HeadState.DOWN)
         if status.leader != status.header.member_id:
             # The agent of an evicted head may be stopped or hostile. So any other agent removes such a leader.
             leader = next((one for one in listed if one.id == status.leader), None)
             if leader is None or leader.name in self._registry.members.heads:
-                return None
+                return next_deputy_change(self._self_uid, heads, members, up, down)
             return EtcdMemberChange(MemberAction.REMOVE, leader.name, leader.id)
-        members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
-        heads, view = self._all_heads(), cluster_view()
-        up, down = view.heads_in_state(HeadState.UP), view.heads_in_state(HeadState.DOWN)
         decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
         change = decide(connected=True)
         promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
@@ -159,6 +166,41 @@ class MemberChanger:
         others = [one for one in members if one.is_voter and one.healthy and one.head_uid != self._self_uid]
         if others and any(one.is_leader and one.head_uid == self._self_uid for one in members):
             await self._client.move_leader(self._client_url() or "", others[0].id)
+
+    async def remove_second_vote(self, lock: MaintenanceLock, uid: str) -> None:
+        """Before an eviction, try to remove the member of that head if only it and this head vote.
+
+        Its removal needs its own vote, but the member of an evicted head cannot connect again. So a power failure
+        between an eviction and the removal would end the quorum. In this order, the head only gets a new member.
+        """
+        deadline = self._clock.monotonic() + SECOND_VOTE_TIMEOUT
+        while self._clock.monotonic() < deadline:
+            with contextlib.suppress(AgentError):
+                if await self._find_two_voters(uid):
+                    async with lock.hold("evict a head"):  # Two heads must not remove each other's member.
+                        await self._remove_one_of_two(uid)
+                if self._store.has_quorum:
+                    return
+            await asyncio.sleep(_RETRY_DELAY)
+
+    async def _find_two_voters(self, uid: str) -> dict[str, ListedMember]:
+        """Return the voters by uid if they are that head and this one, which stays. Otherwise nothing."""
+        voters = {member.name: member for member in await self.read_members() if not member.learner}
+        own = self._registry.members.heads.get(self._self_uid)
+        return voters if own and own.peer_url and voters.keys() == {uid, self._self_uid} else {}
+
+    async def _remove_one_of_two(self, uid: str) -> None:
+        voters = await self._find_two_voters(uid)
+        if not voters:
+            return
+        own_url = self._client_url() or ""
+        if (await self._client.status(own_url)).leader == voters[uid].id:
+            # Until the election after a leader's removal, nothing could take that removal to the disk.
+            with contextlib.suppress(AgentError):  # Its agent may be down, or older than 0.8.0.
+                await self._client.move_leader(self.member_url(voters[uid]) or "", voters[self._self_uid].id)
+        await self._client.change_members(own_url, "remove", ID=str(voters[uid].id))
+        await flush_log(self._client)
+        log.info("Database members change", change=MemberAction.REMOVE, head_uid=uid)
 
     async def has_member(self, uid: str) -> bool:
         """Return whether etcd lists a member of this head. False if no member answers."""

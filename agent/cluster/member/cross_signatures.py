@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
-from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -22,13 +20,14 @@ from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.service import CONNECT_SPACING
-from agent.peers.head_status import is_time
+from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
 
 PEER_TIMEOUT = 3.0
 """Seconds that another head has to answer."""
 
+_NO_ANSWER = PeerResponse(0, {"data": {}})
 _decode = msgspec.json.Decoder(dict[str, tuple[str, str]]).decode
 
 
@@ -59,8 +58,8 @@ class CrossSignatures:
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
         missing = [uid for uid, head in others.items() if uid in signers and uid not in received and head.peer_url]
-        for uid, answer in (await self._ask_all(missing, heads)).items():
-            signature = answer.get("signature")
+        for uid, answer in (await self.ask_all(missing, heads)).items():
+            signature = answer.data.get("signature")
             if not isinstance(signature, str):
                 continue
             if await prepare_in_thread(
@@ -75,39 +74,20 @@ class CrossSignatures:
 
     async def are_complete(self, owners: Collection[str], heads: Mapping[str, Head]) -> bool:
         """Return whether these heads have all signed each other's CA."""
-        answers = await self._ask_all(owners, heads)
-        signers = {uid: set(answer.get("signed_by") or ()) for uid, answer in answers.items()}
+        answers = await self.ask_all(owners, heads)
+        signers = {uid: set(answer.data.get("signed_by") or ()) for uid, answer in answers.items()}
         signers[self._self_uid] = self.signers
         return all(set(owners) - {uid} <= signers[uid] for uid in owners)
 
-    async def is_listed(self, heads: Mapping[str, Head]) -> bool:
-        """Return whether the other heads still list this head in their cluster.
-
-        A single head that denies it does not count if another one confirms it. Two do: heads that were removed
-        together still list each other. Heads that have left for another cluster count only if no head confirms it.
-        A head whose records are older than this head's join cannot know, and does not count.
-        """
-        own = heads.get(self._self_uid)
-        joined = datetime.fromisoformat(own.joined) if own and own.joined and is_time(own.joined) else None
-        answers = (await self._ask_all(heads, heads, joined)).values()
-        confirming = {str(answer.get("cluster")) for answer in answers if answer.get("signature")}
-        denying = [str(answer.get("cluster")) for answer in answers if answer and not answer.get("signature")]
-        return sum(cluster in confirming for cluster in denying) < 2 if confirming else not denying
-
-    async def _ask_all(
-        self, uids: Collection[str], heads: Mapping[str, Head], joined: datetime | None = None
-    ) -> dict[str, Mapping[str, Any]]:
-        """Ask these heads, except this one, about their cluster.
-
-        An answer is empty if the head is unreachable, or if it denies this head with records from before `joined`.
-        """
+    async def ask_all(self, uids: Collection[str], heads: Mapping[str, Head]) -> dict[str, PeerResponse]:
+        """Ask these heads, except this one, about their cluster. The data are empty if a head is unreachable."""
         others = [uid for uid in uids if uid != self._self_uid]
-        requests = (self._ask(uid, heads[uid], number * CONNECT_SPACING, joined) for number, uid in enumerate(others))
+        requests = (self._ask(uid, heads[uid], number * CONNECT_SPACING) for number, uid in enumerate(others))
         return dict(zip(others, await asyncio.gather(*requests), strict=True))
 
-    async def _ask(self, uid: str, head: Head, delay: float, joined: datetime | None) -> Mapping[str, Any]:
+    async def _ask(self, uid: str, head: Head, delay: float) -> PeerResponse:
         if not head.url:
-            return {}
+            return _NO_ANSWER
         await asyncio.sleep(delay)
         path = DESCRIBE_AGENT.query(uid=self._self_uid).path
         try:
@@ -115,10 +95,8 @@ class CrossSignatures:
                 head.url, head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
             )
         except AgentError:
-            return {}
-        data = answer.data if answer.status == 200 and isinstance(answer.data, dict) else {}
-        may_have_missed_join = joined is not None and not data.get("signature") and answer.may_predate(joined)
-        return {} if may_have_missed_join else data
+            return _NO_ANSWER
+        return answer if answer.status == 200 and isinstance(answer.data, dict) else _NO_ANSWER
 
     def _read(self) -> dict[str, tuple[str, str]]:
         """Read the file. Drops signatures of a former CA of this head. The other heads sign again what is missing."""

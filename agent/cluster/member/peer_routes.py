@@ -27,8 +27,9 @@ ETCD_PATHS = (
     "v3/maintenance/status",
     "v3/maintenance/alarm",
     "v3/maintenance/defragment",
+    "v3/maintenance/transfer-leadership",
 )
-"""Requests for records, and for a clean of the database. No request changes the members of etcd."""
+"""Requests for records, for a clean of the database, and for the lead. No request changes the members of etcd."""
 
 
 async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None, store: RecordStore) -> Result:

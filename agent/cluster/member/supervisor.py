@@ -19,6 +19,7 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Pause
+from agent.cluster.join.protocol import weigh_answer
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.changer import MemberChanger
 from agent.cluster.member.checks import MemberChecks
@@ -34,6 +35,7 @@ from agent.config.system_files import ETCD_UNIT
 from agent.heads.voters import wanted_voters
 from agent.peers.head_registry import REMOVED_MESSAGE, HeadRegistry
 from agent.peers.head_status import ClusterView
+from agent.peers.membership_state import Evidence, MembershipState
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
@@ -102,10 +104,9 @@ class MemberSupervisor:
         self._registry = registry
         self._store = store
         self._clock = clock
-        self._is_leaving = False
-        """This head gives up its member."""
-        self.is_removed = False
-        """There is no quorum, and the other heads say that they removed this one."""
+        self._started_at = clock.monotonic()
+        """A join ends with a restart of the agent, so it was before this."""
+        self._gives_up_member = False
         self._unresponsive_since: float | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
         self._outdated_url: str | None = None
@@ -138,9 +139,22 @@ class MemberSupervisor:
 
     # --- Requests of this head ---
 
-    async def is_listed(self) -> bool:
-        """Return whether the other heads still list this head in their cluster."""
-        return await self._signatures.is_listed(self._registry.members.heads)
+    async def ask_other_heads(self) -> None:
+        """Give the registry the answers of the other heads about this head's membership. Raises Unavailable."""
+        self._registry.record_evidence(await self._collect_evidence())
+
+    async def _collect_evidence(self) -> dict[str, Evidence]:
+        own = self._registry.own_membership
+        heads = self._registry.members.heads
+        member_for = self._clock.monotonic() - self._started_at
+        answers = await self._signatures.ask_all(heads, heads)
+        return {uid: weigh_answer(own, answer, member_for) for uid, answer in answers.items()}
+
+    @property
+    def is_shut_out(self) -> bool:
+        """True if this head was removed, and another head knows it. Until then, the removal may need its vote."""
+        registry = self._registry
+        return registry.state is MembershipState.REMOVED and Evidence.REMOVED in registry.evidence.values()
 
     @property
     def data_directory(self) -> Path | None:
@@ -156,7 +170,7 @@ class MemberSupervisor:
 
     async def remove_own_member(self) -> None:
         """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
-        self._is_leaving = True
+        self._gives_up_member = True
         while True:
             await self._registry.set_peer_url(None)
             if self._find_own(await self.cluster.read_members()) is None:
@@ -178,7 +192,8 @@ class MemberSupervisor:
 
     async def reconcile(self, cluster_view: Callable[[], ClusterView], interruptions: Interruptions) -> Pause | None:
         """Run one pass. Returns a short pause while a change is in progress. Raises Unavailable."""
-        if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.has_quorum:
+        is_settled = self._store.has_quorum and not self._quick_passes_left and not self._registry.evidence
+        if is_settled and self._clock.monotonic() < self._rest_until:
             return None
         heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
@@ -228,7 +243,7 @@ class MemberSupervisor:
             heads = self._registry.members.heads
         except Unavailable:
             heads = {}
-        if self.is_removed:  # The others would refuse every request.
+        if self.is_shut_out:  # The others would refuse every request.
             heads = {}
         self._client.endpoints.replace(preferred_urls(self._uid, self._client_url, heads, self.cluster.listed))
 
@@ -249,10 +264,9 @@ class MemberSupervisor:
 
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
-        is_denied = not self._store.has_quorum and not await self.is_listed()
-        self.is_removed = is_denied and not self._store.has_quorum  # A head that was silent may have started since.
-        self._registry.set_evicted_by_peers(is_denied=self.is_removed)
-        if self.is_removed:
+        answers = {} if self._store.has_quorum else await self._collect_evidence()
+        self._registry.record_evidence({} if self._store.has_quorum else answers)  # It may have returned meanwhile.
+        if self.is_shut_out:
             await self._unit.stop()
             self._update_endpoints()
             raise Unavailable(REMOVED_MESSAGE, code="removed")
@@ -273,7 +287,7 @@ class MemberSupervisor:
             has_member_directory=bool(self._membership.member),
             has_data=own is not None and bool(own.name) and await self._has_data(),
             is_lost=is_silent or await self._checks.lacks_listed_vote(self._local_member, own, status),
-            is_leaving=self._is_leaving,
+            is_leaving=self._gives_up_member,
         )
         match step:
             case OwnMemberStep.WAIT:

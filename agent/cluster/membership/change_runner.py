@@ -71,13 +71,28 @@ class ChangeRunner:
         self._last = MembershipChange(claim, joining_url)
         return self._last
 
-    async def finish(self, change: MembershipChange, work: Coroutine[Any, Any, T]) -> T:
-        """Run the rest of a change in its task. Raises the errors of `work`, and Conflict (`aborted`)."""
+    async def finish(
+        self,
+        change: MembershipChange,
+        work: Coroutine[Any, Any, T],
+        give_up: Callable[[], Coroutine[Any, Any, AgentError]] | None = None,
+    ) -> T:
+        """Run the rest of a change in its task. Raises the errors of `work`, and Conflict (`aborted`).
+
+        If `give_up` returns first, its error is raised, and the task continues.
+        """
         change.prepared.set()  # First, so that a waiting abort runs before the task sends anything.
         task = asyncio.create_task(work)
         task.add_done_callback(partial(self._on_done, change))
         change.task = task
-        await asyncio.wait([task])
+        watchers = [asyncio.create_task(give_up())] if give_up else []
+        try:
+            await asyncio.wait([task, *watchers], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for watcher in watchers:
+                watcher.cancel()
+        if not task.done():
+            raise watchers[0].result()
         if task.cancelled():
             raise Conflict("another command has aborted this change", code="aborted")
         return task.result()

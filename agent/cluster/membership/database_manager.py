@@ -125,7 +125,7 @@ class DatabaseManager:
         if problem := await load(with_log=False):
             return f"this head's member of the database may have newer records, but cannot be read: {problem}"
         # etcd does not start on a log in which its member was removed. It has applied all entries before that one.
-        if self.etcd is not None and self.etcd.is_removed:
+        if self.etcd is not None and self.etcd.is_shut_out:
             return None
         return f"the log of this head's member may have newer records, but cannot be read: {log_problem}"
 
@@ -134,6 +134,7 @@ class DatabaseManager:
         if self.etcd is not None:
             await self.etcd.remove_own_member()
 
-    async def is_listed(self) -> bool:
-        """Ask the other heads whether this head is still in the cluster."""
-        return await self.etcd.is_listed() if self.etcd is not None else True
+    async def ask_other_heads(self) -> None:
+        """Bring the state of the membership up to date. With the site's etcd, this head's own records suffice."""
+        if self.etcd is not None:
+            await self.etcd.ask_other_heads()

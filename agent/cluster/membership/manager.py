@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from itertools import cycle
 from typing import NoReturn
@@ -29,6 +29,7 @@ from agent.cluster.join.protocol import JoinResponse, check_same_kind
 from agent.cluster.membership.change_runner import ChangeRunner, MembershipChange
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.membership.preconditions import MembershipChecks
+from agent.cluster.membership.stalled_leave import wait_until_stalled
 from agent.cluster.membership.step_log import StepLog
 from agent.cluster.state.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.wire import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
@@ -36,7 +37,8 @@ from agent.database.backups import BackupManager
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.wire import RecordSource
 from agent.peers.head_registry import NO_RECORD_ADVICE, HeadRegistry
-from agent.peers.member_changes import ChangeKind, build_change_entry
+from agent.peers.member_changes import ChangeKind, MemberChange, build_change_entry, build_joined_cluster, carry_ended
+from agent.peers.membership_state import Evidence, MembershipState
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
@@ -115,6 +117,7 @@ class MembershipManager:
         attempt = (await self._disks.state.run(directory.read)).join
         url = next(iter(attempt.heads.values())).url if attempt else None
         self._interrupted = (self._changes.claim("continue the change", url), directory, attempt)
+        self._registry.set_change(MembershipState.JOINING if attempt else MembershipState.LEAVING)
         if attempt is not None:
             await self._database.pause_writes(_JOINING_MESSAGE)
 
@@ -192,7 +195,11 @@ class MembershipManager:
         with steps.record("look at this head"):
             if self._checks.is_member(info, cluster):
                 return JoinResult(info.cluster, uid, info.uid, already=True, steps=steps.all)
-            await self._checks.check_join(info, cluster, force=parameters.force)
+            evidence = Evidence.NONE
+            if self._current.engine == ETCD:
+                await self._database.ask_other_heads()
+                evidence = await self._client.fetch_evidence(endpoint, uid, self._registry.own_membership)
+            await self._checks.check_join(info, cluster, evidence, force=parameters.force)
             own = self._registry.own_head_with_site_cas
             if own is None:
                 raise Unavailable(
@@ -204,12 +211,14 @@ class MembershipManager:
                 # For the cluster, the request of a copy looks like a repeated request.
                 await self._check_not_copy(msgspec.convert(cluster.heads[uid], Head))
         await self.load_newest_records()
+        backup = None
         if await self._checks.count_objects():
             with steps.record("back up the database"):
-                await self._backups.write()
+                backup = await self._backups.write()
         await self._database.pause_writes(_JOINING_MESSAGE)
         try:
-            await self._checks.check_alone(force=parameters.force)  # Again, because a head may have joined this one.
+            # Again: a head may have joined this one, and its member may have had objects that its copy lacked.
+            await self._checks.check_join(info, cluster, evidence, force=parameters.force)
             endpoints = {info.uid: endpoint, **cluster.endpoints()}
             endpoints.pop(uid, None)
             attempt = JoinAttempt(parameters.token, msgspec.to_builtins(request), endpoints, info.cluster)
@@ -222,7 +231,9 @@ class MembershipManager:
         except BaseException:
             self._database.resume_writes()
             raise
-        return await self._changes.finish(change, self._finish_join(directory, attempt, change))
+        self._registry.set_change(MembershipState.JOINING)
+        result = await self._changes.finish(change, self._finish_join(directory, attempt, change))
+        return replace(result, backup=backup)
 
     async def _finish_join(
         self, directory: MembershipDirectory, attempt: JoinAttempt, change: MembershipChange
@@ -233,7 +244,9 @@ class MembershipManager:
             step.result = "done"
         with steps.record("take over the membership"):
             heads = [Record(Kind.HEAD, uid, 0, body) for uid, body in cluster.heads.items()]
-            cluster_record = Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, {"id": cluster.cluster})
+            own_uid = self._registry.self_uid
+            join = MemberChange(ChangeKind.JOINED, own_uid, cluster.heads.get(own_uid, {}).get("joined"), by)
+            cluster_record = build_joined_cluster(cluster.cluster, join)
             await self._complete(change, directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
         log.warning("Joined a cluster", cluster=cluster.cluster, peer=by)
         self._restart()
@@ -258,16 +271,19 @@ class MembershipManager:
     async def leave(self) -> LeaveResult:
         """Leave the cluster, and continue alone with a copy of the records.
 
-        Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed.
+        Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed. Raises TimedOut if the
+        other heads do not do their part. Then the leave continues.
         """
         with self._changes.claim("leave") as change:
             async with self._backups.exclusive("leave the cluster"):
                 directory, origin = await self._prepare_leave(change.steps)
-            result = await self._changes.finish(change, self._finish_leave(directory, change))
+            self._registry.set_change(MembershipState.LEAVING)
+            watch = partial(wait_until_stalled, self._database.members, self._registry)
+            result = await self._changes.finish(change, self._finish_leave(directory, change), watch)
         return replace(result, records=origin)
 
     async def _prepare_leave(self, steps: StepLog) -> tuple[MembershipDirectory, RecordSource]:
-        is_member = self._registry.problem is None
+        is_member = await self._ask_state() is not MembershipState.REMOVED
         if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
             raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
         if is_member:
@@ -284,17 +300,20 @@ class MembershipManager:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
         uid, others, cluster = self._registry.self_uid, self._checks.other_heads(), uuid4().hex
         steps = change.steps
-        self._registry.is_leaving = True
         while True:
             try:
-                if self._registry.problem is None and await self._database.is_listed():
+                state = await self._ask_state()
+                has_copy = await self._disks.state.run(directory.has_records)
+                if has_copy and not self._store.has_quorum and self._checks.is_left_behind():
+                    break  # It has given up its member, and no head is left that could confirm the rest.
+                if state is not MembershipState.REMOVED:
                     await TokenStore(self._store, self._registry, self._clock).revoke_issued_by(uid)
                     with steps.record("give up this head's part of the database"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)
                     with steps.record("leave the list of heads"):
                         await self._delete_own_record()
-                elif not await self._disks.state.run(directory.has_records):
+                elif not has_copy:
                     await self._copy_records(directory, cluster)
                 break
             except Unavailable as err:
@@ -304,6 +323,11 @@ class MembershipManager:
         log.warning("Left the cluster", former=self._registry.members.cluster, remaining=others)
         self._restart()
         return LeaveResult(uid, cluster, tuple(others), steps.all)
+
+    async def _ask_state(self) -> MembershipState:
+        """Return the state after asking the other heads. An evicted head keeps its quorum for some seconds."""
+        await self._database.ask_other_heads()
+        return self._registry.state
 
     async def _delete_own_record(self) -> None:
         uid = self._registry.self_uid
@@ -335,9 +359,10 @@ class MembershipManager:
         images = len(await self._store.list_records(Kind.IMAGE))
         return RecoveryPlan(**asdict(origin), images=images, copy_age=round(self._store.staleness or 0.0, 1))
 
-    async def recover(self) -> RecoveryResult:
+    async def recover(self, evicted: Collection[str] = ()) -> RecoveryResult:
         """Continue alone with this head's newest records, after the other heads are lost.
 
+        The `evicted` heads learn that they were removed if they return. The others may still have a quorum.
         Raises Conflict (`not-etcd`, `has-quorum`, `adopted`, `busy`) or Unavailable.
         """
         self._checks.check_recovery()
@@ -347,7 +372,7 @@ class MembershipManager:
             origin = await self.load_newest_records()
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await self._disks.state.run(self._directories.create, Membership())
-            count = await self._copy_records(directory, uuid4().hex, lost=others)
+            count = await self._copy_records(directory, uuid4().hex, others, evicted)
             self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
             await self._keep_unread_data(origin)
             await self._changes.abort("continue alone")  # A leave would wait for the quorum for ever.
@@ -390,12 +415,17 @@ class MembershipManager:
         await _retry_write(partial(self._disks.state.run, self._directories.switch, directory))
 
     def _keep_membership(self) -> None:
-        self._registry.is_leaving = False
+        self._registry.set_change(None)
         self._database.resume_writes()
 
-    async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
+    async def _copy_records(
+        self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = (), evicted: Collection[str] = ()
+    ) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""
-        cluster = standalone_cluster(cluster_id, self._registry.members, self._clock.now(), lost)
+        members = self._registry.members
+        cluster = standalone_cluster(cluster_id, members, self._clock.now(), lost)
+        if former := await self._store.get(Kind.CLUSTER, CLUSTER_RECORD_UID):
+            cluster |= carry_ended(former, {uid: head for uid, head in members.heads.items() if uid in evicted})
         records = select_standalone_records(await read_all_records(self._store), self._registry.self_uid, cluster)
         await self._database.create_sqlite(directory.records_path, records)
         return len(records)

@@ -7,11 +7,12 @@ from msgspec import Struct
 from agent.base.advice import Message, ctl
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
-from agent.cluster.join.refusals import explain_joined, explain_reinstalled, find_reinstalled_head
+from agent.cluster.join.refusals import explain_joined, explain_reinstalled, explain_restored, find_reinstalled_head
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.state.directories import Membership
 from agent.heads.voters import removal_refusal
 from agent.peers.head_registry import NO_RECORD_ADVICE, HeadRegistry
+from agent.peers.membership_state import Evidence, MembershipState
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import SQLITE, RecordStore
 
@@ -27,7 +28,7 @@ class MembershipChecks(Struct, frozen=True):
 
     def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head already is a working member of that cluster."""
-        return self._belongs_to(info, cluster) and self.store.has_quorum
+        return self._belongs_to(info, cluster) and self.store.has_quorum and not self._has_gone_back(cluster)
 
     def _belongs_to(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head uses the database of that cluster, and is listed there with its present keys."""
@@ -36,6 +37,11 @@ class MembershipChecks(Struct, frozen=True):
         if record is None or own is None or self.current.engine == SQLITE or info.cluster != members.cluster:
             return False
         return record.get("key_sha256") == own.key_sha256 and (own.ca_pem or "").strip() in (record.get("ca_pem") or "")
+
+    def _has_gone_back(self, cluster: JoinResponse) -> bool:
+        """Return whether this head has an etcd for itself, although that cluster has others too: after a snapshot."""
+        is_single = self.current.engine != SQLITE and self.store.has_quorum and not self.other_heads()
+        return is_single and self.registry.self_uid in cluster.heads
 
     def has_own_objects(self, info: ClusterInfo) -> bool:
         """Return whether this head belongs to that cluster, but has kept its objects in a database of its own."""
@@ -47,8 +53,8 @@ class MembershipChecks(Struct, frozen=True):
             reason = Message("cannot form a cluster: this head has no record: {}", NO_RECORD_ADVICE)
             raise Unavailable(reason, code="no-record")
 
-    async def check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
-        """Raise Conflict if this head must not join."""
+    async def check_join(self, info: ClusterInfo, cluster: JoinResponse, evidence: Evidence, *, force: bool) -> None:
+        """Raise Conflict if this head must not join. `evidence` is the answer of the head at the URL."""
         if cluster.site_etcd != self.site_etcd:
             which = "the cluster" if cluster.site_etcd else "this head"
             raise Conflict(
@@ -56,51 +62,61 @@ class MembershipChecks(Struct, frozen=True):
                 "heads, and restart the agent",
                 code="other-etcd",
             )
-        members, count = self.registry.members, await self.count_objects()
-        has_quorum = self.store.has_quorum
-        reinstalled = find_reinstalled_head(members, info, cluster) if self.current.engine != SQLITE else None
-        # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
-        if reinstalled and (count or has_quorum or not force) and await self.database.is_listed():
-            raise Conflict(explain_reinstalled(reinstalled, has_quorum=has_quorum), code="joined-elsewhere")
-        # A join discards this head's member, which its own cluster may need to get the quorum back.
-        may_abandon = force and not self._belongs_to(info, cluster)
-        await self.check_alone(force=may_abandon, is_same_cluster=info.cluster == members.cluster)
-        if count and info.cluster != members.cluster and not force:
+        count = await self.count_objects()
+        has_same_history = (
+            info.cluster == self.registry.members.cluster
+            and evidence is not Evidence.NEVER_JOINED
+            and not self._has_gone_back(cluster)
+        )
+        if self.current.engine != SQLITE and self.registry.state is not MembershipState.REMOVED:
+            self._check_not_reinstalled(info, cluster, count, force=force)
+            if self.other_heads() and not self._may_abandon_member(info, cluster, evidence, force=force):
+                has_quorum = self.store.has_quorum
+                reason = explain_joined(self.other_heads(), is_same_cluster=has_same_history, has_quorum=has_quorum)
+                raise Conflict(reason, code="joined-elsewhere")
+        if count and not has_same_history and not force:
+            if evidence is Evidence.NEVER_JOINED:
+                raise Conflict(explain_restored(info.uid, count), code="has-objects")
             raise Conflict(
                 f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
                 "cluster would replace them. To allow that, add --force. A backup is written first",
                 code="has-objects",
             )
 
-    async def check_alone(self, *, force: bool, is_same_cluster: bool = False) -> None:
-        """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
-        others = self.other_heads() if self.current.engine != SQLITE else []  # Nobody shares a SQLite database.
-        if others and not (force and not self.store.has_quorum) and await self.database.is_listed():
-            reason = explain_joined(others, is_same_cluster=is_same_cluster, has_quorum=self.store.has_quorum)
-            raise Conflict(reason, code="joined-elsewhere")
+    def _check_not_reinstalled(self, info: ClusterInfo, cluster: JoinResponse, objects: int, *, force: bool) -> None:
+        has_quorum = self.store.has_quorum
+        reinstalled = find_reinstalled_head(self.registry.members, info, cluster)
+        # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
+        if reinstalled and (objects or has_quorum or not force):
+            raise Conflict(explain_reinstalled(reinstalled, has_quorum=has_quorum), code="joined-elsewhere")
+
+    def _may_abandon_member(self, info: ClusterInfo, cluster: JoinResponse, evidence: Evidence, *, force: bool) -> bool:
+        """A join discards this head's etcd member, which its own cluster may need to get the quorum back."""
+        if self.store.has_quorum:
+            return False
+        if self._belongs_to(info, cluster):
+            # If all its partners were replaced while it was off, this head cannot find its cluster by itself.
+            return evidence is Evidence.CONFIRMED and cluster.heads.keys().isdisjoint(self.other_heads())
+        return force or evidence in (Evidence.REMOVED, Evidence.NEVER_JOINED) or self.is_left_behind()
+
+    def is_left_behind(self) -> bool:
+        """Return whether every other head that this one knows has answered from another cluster."""
+        return all(self.registry.evidence.get(uid) is Evidence.OTHER_CLUSTER for uid in self.other_heads())
 
     async def check_leave(self) -> None:
-        """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written.
-
-        A head that was just evicted sees the same errors, because the other heads refuse it. That head may leave.
-        """
-        try:
-            if not self.store.has_quorum:
-                raise Unavailable(
-                    Message(
-                        "cannot leave: the database has no quorum. Start the other heads. "
-                        "If they will not return, run: {}",
-                        ctl("database", "recover", root=True),
-                    ),
-                    code="no-quorum",
-                )
-            if self.store.problem:
-                raise Unavailable(Message("cannot leave: {}", self.store.problem))
-            if why := removal_refusal(await self.database.members(probe=True), self.registry.self_uid):
-                raise Conflict(Message("cannot leave: {}", why), code="quorum")
-        except (Conflict, Unavailable):
-            if await self.database.is_listed():
-                raise
+        """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written."""
+        if not self.store.has_quorum:
+            raise Unavailable(
+                Message(
+                    "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: {}",
+                    ctl("database", "recover", root=True),
+                ),
+                code="no-quorum",
+            )
+        if self.store.problem:
+            raise Unavailable(Message("cannot leave: {}", self.store.problem))
+        if why := removal_refusal(await self.database.members(probe=True), self.registry.self_uid):
+            raise Conflict(Message("cannot leave: {}", why), code="quorum")
 
     def check_recovery(self) -> None:
         """Raise Conflict unless the etcd of the heads has lost its quorum."""

@@ -61,6 +61,8 @@ def join(arguments: Namespace) -> CommandResult:
             reply.raw_data, lines=[f"This head already is a member of the cluster {data.cluster}."], changed=False
         )
     wait_for_restart(agent, run, "join")
+    if data.backup:
+        eprint(f"The records that this head had before are in the backup {data.backup.name}.")
     return CommandResult(
         reply.raw_data, lines=[f"This head is a member of the cluster {data.cluster} now."], changed=True
     )
