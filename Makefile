@@ -266,6 +266,8 @@ soak: setup
 	@PARSER_SECONDS=$${PARSER_SECONDS:-120} $(pytest) --numprocesses $$(nproc) -m parser
 	$(say) 'A crash or an I/O error at each write'
 	@CRASH_POINTS=$${CRASH_POINTS:-all} $(pytest) -x --timeout=0 tests/crashes/test_every_write.py
+	$(say) 'Power failures during joins, leaves and evictions'
+	@$(python) -m tests.histories --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 

@@ -126,6 +126,10 @@ class Head:
         """Pause all processes, as a hypervisor does. The kernel still answers on the network."""
         (self._groups[0] / "payload/cgroup.freeze").write_text("1")
 
+    def is_frozen(self) -> bool:
+        """Return whether `freeze` has taken effect."""
+        return "frozen 1" in (self._groups[0] / "payload/cgroup.events").read_text()
+
     def thaw(self) -> None:
         """Continue after `freeze`."""
         (self._groups[0] / "payload/cgroup.freeze").write_text("0")
