@@ -29,8 +29,8 @@ from agent.base.state_file import JsonStateFile
 from agent.boot.build import build_boot, build_boot_disk
 from agent.cluster.build import Cluster, build_cluster
 from agent.cluster.findings import merge_findings
-from agent.cluster.membership.database_manager import DatabaseManager
-from agent.cluster.membership.startup import open_membership
+from agent.cluster.lifecycle.database_manager import DatabaseManager
+from agent.cluster.lifecycle.startup import open_membership
 from agent.compat.build import build_upgrade
 from agent.compat.finding_ids import compute_former_id
 from agent.compat.heartbeats import accept_old_head, connect_to_old_head

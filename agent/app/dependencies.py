@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Dependency
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.feature import Runtime
 from agent.files.unused.file_service import FileService
 from agent.heads.own_certificate import CertificateService

@@ -22,7 +22,7 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
 from agent.base.formatting import join_some
 from agent.base.forms import FormError
-from agent.cluster.member.settings import SETTINGS_FILE
+from agent.cluster.etcd_member.settings import SETTINGS_FILE
 from agent.config import Config, ConfigError, ini, load
 from agent.config.editor import set_key
 from agent.config.loader import saved_uid

@@ -11,7 +11,7 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock, Dependency
 from agent.base.jobs import JobFailed
 from agent.base.loops import Loop, Loops
-from agent.cluster.member.supervisor import SEE_MEMBER_JOURNAL
+from agent.cluster.etcd_member.supervisor import SEE_MEMBER_JOURNAL
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, restart_command
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration

@@ -9,17 +9,17 @@ from agent.cluster import removal_routes
 from agent.cluster.ca import routes as ca_routes
 from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.clock_check import ClockCheck
+from agent.cluster.etcd_member import peer_routes
+from agent.cluster.etcd_member.divergence_check import DivergenceCheck
+from agent.cluster.etcd_member.interruptions import Interruptions
+from agent.cluster.etcd_member.metrics import member_metrics
+from agent.cluster.etcd_member.vote_keeper import VoteKeeper
 from agent.cluster.findings import cluster_checks
 from agent.cluster.join.client import JoinClient
 from agent.cluster.join.server import JoinServer
-from agent.cluster.member import peer_routes
-from agent.cluster.member.divergence_check import DivergenceCheck
-from agent.cluster.member.interruptions import Interruptions
-from agent.cluster.member.metrics import member_metrics
-from agent.cluster.member.vote_keeper import VoteKeeper
-from agent.cluster.membership.database_manager import DatabaseManager
-from agent.cluster.membership.diverged_member import restart_if_diverged
-from agent.cluster.membership.manager import MembershipManager
+from agent.cluster.lifecycle.database_manager import DatabaseManager
+from agent.cluster.lifecycle.diverged_member import restart_if_diverged
+from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.routes import routes
 from agent.database.backups import BackupManager
 from agent.feature import Feature, Periodic, Runtime

@@ -16,10 +16,10 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, rfc3339
 from agent.base.names import ETCD_UNIT
 from agent.base.state_directory import StateDirectory
+from agent.cluster.etcd_member.interruptions import Interruptions
+from agent.cluster.etcd_member.versions import MemberVersions, find_missed_release, parse_version, version_problem
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
-from agent.cluster.member.interruptions import Interruptions
-from agent.cluster.member.versions import MemberVersions, find_missed_release, parse_version, version_problem
-from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.membership_findings import check_pending_change, explain_lost_quorum
 from agent.config.sections import EtcdConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from agent.base.errors import Conflict, Forbidden
-from agent.cluster.membership.manager import MembershipManager
+from agent.cluster.lifecycle.manager import MembershipManager
 from agent.heads.routes import cluster_view_meta
 from agent.heads.service import HeadService
 from agent.heads.sole_files import FindSoleFiles, SoleFiles, sole_files_meta, try_find_sole_files

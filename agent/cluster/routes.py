@@ -10,11 +10,11 @@ from agent import __version__
 from agent.base.disks import Disks
 from agent.base.errors import Forbidden
 from agent.base.forms import normalize_url
+from agent.cluster.etcd_member.supervisor import MemberSupervisor
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ADD_HEAD, SHOW_CLUSTER, ClusterInfo, JoinResponse
 from agent.cluster.join.server import JoinServer
-from agent.cluster.member.supervisor import MemberSupervisor
-from agent.cluster.membership.manager import MembershipManager
+from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.wire import (
     ABORT_JOIN,
     DESCRIBE_AGENT,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime

@@ -19,8 +19,8 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.disks import Disks
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.cluster.state.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.compat import old_files

@@ -18,7 +18,7 @@ from agent.base.histogram import Histogram
 from agent.base.loops import Loops
 from agent.boot.keeper import RoundResult
 from agent.boot.metrics import boot_metrics
-from agent.cluster.member.metrics import member_metrics
+from agent.cluster.etcd_member.metrics import member_metrics
 from agent.config import Config, LiveConfig
 from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics

@@ -7,7 +7,7 @@ import pytest
 from agent.app.findings import check_configuration, check_dependency, check_loops
 from agent.base.advice import Message, Text, head
 from agent.base.loops import Loop
-from agent.cluster.member.supervisor import SEE_MEMBER_JOURNAL
+from agent.cluster.etcd_member.supervisor import SEE_MEMBER_JOURNAL
 from agent.doctor.finding import Level
 
 

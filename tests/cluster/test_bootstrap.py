@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.bootstrap import bootstrap_etcd
+from agent.cluster.etcd_member.bootstrap import bootstrap_etcd
 from agent.cluster.state.directories import MembershipDirectory
 from agent.config import Config
 from tests.support.fakes.clock import StillClock

@@ -9,7 +9,7 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.membership.clone_guard import CloneGuard
+from agent.cluster.lifecycle.clone_guard import CloneGuard
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.cluster_members import Head
 from tests.cluster.memory_member import HEADS, MemoryMember

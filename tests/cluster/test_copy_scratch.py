@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import AgentError, NotFound, TimedOut, Unavailable
-from agent.cluster.member.copy import MAX_CHILD_MEMORY, START_TIMEOUT, MemberCopy
-from agent.cluster.member.settings import DATABASE_FILE
+from agent.cluster.etcd_member.copy import MAX_CHILD_MEMORY, START_TIMEOUT, MemberCopy
+from agent.cluster.etcd_member.settings import DATABASE_FILE
 from agent.systemd.units import JobType
 from tests.base.skipping_loop import without_waiting
 from tests.support.fakes.clock import StillClock

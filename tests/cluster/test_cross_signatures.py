@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.cross_signatures import CrossSignatures
+from agent.cluster.etcd_member.cross_signatures import CrossSignatures
 from agent.peers.messages import PeerResponse
 from tests.cluster.memory_member import HEADS
 from tests.support.fakes.cluster_members import CLUSTER, ME, PEER

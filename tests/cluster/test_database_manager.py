@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.divergence_check import DivergenceCheck
-from agent.cluster.membership.diverged_member import restart_if_diverged
+from agent.cluster.etcd_member.divergence_check import DivergenceCheck
+from agent.cluster.lifecycle.diverged_member import restart_if_diverged
 from agent.records.etcd.messages import KeyValue, ListedMember, RangeResponse, ResponseHeader
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.membership.diverged_member import restart_if_diverged
+from agent.cluster.lifecycle.diverged_member import restart_if_diverged
 from agent.records.etcd.key_layout import ROOT
 from agent.records.record import Kind
 from agent.records.record_store import Put

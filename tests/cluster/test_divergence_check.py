@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.cluster.member.divergence_check import DivergenceCheck
+from agent.cluster.etcd_member.divergence_check import DivergenceCheck
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.messages import ListedMember, put_op
 from tests.support.etcd.members import Etcd, client, one_etcd

@@ -13,8 +13,8 @@ import pytest
 
 from agent.base.errors import NotFound, Unavailable
 from agent.base.names import ETCD_COPY_UNIT, ETCD_UNIT
-from agent.cluster.member.child import EtcdChild, spawn_etcd
-from agent.cluster.member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.cluster.etcd_member.child import EtcdChild, spawn_etcd
+from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
 from agent.systemd.units import JobType
 from tests.base.skipping_loop import without_waiting
 from tests.support.machine.disks import DISKS

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.settings import LocalMember, make_local_member, render_settings
+from agent.cluster.etcd_member.settings import LocalMember, make_local_member, render_settings
 from agent.config import Config
 
 STATE = Path("/var/lib/agent")

@@ -13,9 +13,9 @@ from typing import cast
 import pytest
 
 from agent.base.errors import AgentError, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.cluster.member.certificates import RELOAD_FILE
-from agent.cluster.member.settings import DATABASE_FILE, NEW_MEMBER_FILE, LocalMember
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.certificates import RELOAD_FILE
+from agent.cluster.etcd_member.settings import DATABASE_FILE, NEW_MEMBER_FILE, LocalMember
+from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
 from tests.support.machine.disks import DISKS
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from agent.cluster.etcd_member.versions import MemberVersions, version_problem
 from agent.cluster.findings import check_etcd_version
-from agent.cluster.member.versions import MemberVersions, version_problem
 
 
 @pytest.mark.parametrize(

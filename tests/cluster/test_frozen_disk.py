@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.unit import EtcdUnit
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 from tests.support.machine.loop_disk import loop_disk

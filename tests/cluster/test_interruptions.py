@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict
-from agent.cluster.member.interruptions import Interruptions
+from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.etcd.messages import ListedMember
 from agent.records.maintenance_lock import MaintenanceLock

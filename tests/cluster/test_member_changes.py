@@ -13,12 +13,12 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.changer import LEARNER_TIMEOUT, REFUSAL_TIMEOUT
-from agent.cluster.member.checks import REFUSAL_FILE, MemberChecks
-from agent.cluster.member.peer_routes import forward_to_etcd
-from agent.cluster.member.settings import DATABASE_FILE, make_local_member, render_settings
-from agent.cluster.member.supervisor import REFUSED_START_INTERVAL, REPLACE_AFTER, MemberSupervisor
-from agent.cluster.member.vote_keeper import VoteKeeper
+from agent.cluster.etcd_member.changer import LEARNER_TIMEOUT, REFUSAL_TIMEOUT
+from agent.cluster.etcd_member.checks import REFUSAL_FILE, MemberChecks
+from agent.cluster.etcd_member.peer_routes import forward_to_etcd
+from agent.cluster.etcd_member.settings import DATABASE_FILE, make_local_member, render_settings
+from agent.cluster.etcd_member.supervisor import REFUSED_START_INTERVAL, REPLACE_AFTER, MemberSupervisor
+from agent.cluster.etcd_member.vote_keeper import VoteKeeper
 from agent.cluster.state.directories import Membership
 from agent.config import Config
 from agent.heads.voters import EtcdMemberChange, MemberAction

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.cluster.member.checks import VERSION_FILE, MemberChecks
-from agent.cluster.member.settings import LocalMember
-from agent.cluster.member.unit import EtcdUnit
-from agent.cluster.member.versions import parse_version
+from agent.cluster.etcd_member.checks import VERSION_FILE, MemberChecks
+from agent.cluster.etcd_member.settings import LocalMember
+from agent.cluster.etcd_member.unit import EtcdUnit
+from agent.cluster.etcd_member.versions import parse_version
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, ListedMember, StatusResponse, put_op
 from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401

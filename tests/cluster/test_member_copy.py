@@ -7,9 +7,9 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.cluster.member.copy import MemberCopy
-from agent.cluster.member.unit import EtcdUnit
-from agent.cluster.member.versions import parse_version
+from agent.cluster.etcd_member.copy import MemberCopy
+from agent.cluster.etcd_member.unit import EtcdUnit
+from agent.cluster.etcd_member.versions import parse_version
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.agents.daemon import ROOT

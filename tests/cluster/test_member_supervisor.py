@@ -14,7 +14,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.cluster.member.certificates import PEER_CERTIFICATE_FILE, RELOAD_FILE
+from agent.cluster.etcd_member.certificates import PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
 from agent.records.record import Kind
 from agent.records.record_store import Put
@@ -60,7 +60,7 @@ async def test_member_that_hangs_for_good_is_replaced(heads: list[ClusterHead], 
     hung = third.etcd.process
 
     with third.etcd.frozen(), monkeypatch.context() as patch:
-        patch.setattr("agent.cluster.member.supervisor.REPLACE_AFTER", 3.0)
+        patch.setattr("agent.cluster.etcd_member.supervisor.REPLACE_AFTER", 3.0)
         await wait_for(lambda: hung.returncode is not None, seconds=LONG)
 
     await wait_for(lambda: data.resolve() != lost, seconds=LONG)

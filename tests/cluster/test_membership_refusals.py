@@ -17,7 +17,7 @@ from msgspec import to_builtins
 from agent.base.errors import AgentError, Conflict, Forbidden, PreconditionFailed, TimedOut, Unavailable
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinResponse
-from agent.cluster.membership.manager import MembershipManager
+from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.config.mode import DEV_ADDRESS
 from agent.heads.wire import RecordSource

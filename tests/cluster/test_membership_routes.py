@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.peer_routes import forward_to_etcd
+from agent.cluster.etcd_member.peer_routes import forward_to_etcd
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.web.http import client, served
 from tests.support.web.routes import ROUTES

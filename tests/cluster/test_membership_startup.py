@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.member.settings import SETTINGS_FILE
-from agent.cluster.membership.startup import _read_membership, _start_member
+from agent.cluster.etcd_member.settings import SETTINGS_FILE
+from agent.cluster.lifecycle.startup import _read_membership, _start_member
 from agent.cluster.state.directories import MembershipDirectories
 from tests.support.agents.local_head import LocalHead
 from tests.support.etcd.unit import EtcdProcess

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cluster.member.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step
 from agent.records.etcd.messages import ListedMember
 from agent.tls.cluster_members import Head
 

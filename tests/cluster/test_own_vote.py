@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cluster.member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.cluster.etcd_member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 from agent.tls.cluster_members import Head
 
 

@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
+from agent.cluster.etcd_member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
 from agent.tls.certificate_authority import make_ca, sign_ca
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.key_files import CA_FILE, CA_KEY_FILE, read_key_file

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from agent.base.errors import AgentError
-from agent.cluster.member.raft_log import is_raft_learner
+from agent.cluster.etcd_member.raft_log import is_raft_learner
 from agent.records.etcd.messages import put_op
 from tests.support.etcd.members import etcd
 

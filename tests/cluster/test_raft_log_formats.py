@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cluster.member.raft_log import is_raft_learner
+from agent.cluster.etcd_member.raft_log import is_raft_learner
 
 MEMBER = 7
 ADD_VOTER, ADD_LEARNER = 0, 3

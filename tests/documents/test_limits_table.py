@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from agent.base import checksums, token_file
+from agent.cluster.etcd_member.settings import QUOTA_BYTES
 from agent.cluster.join.server import MAX_HEADS
-from agent.cluster.member.settings import QUOTA_BYTES
 from agent.config import Config
 from agent.copies import jobs
 from agent.copies.fetch import fetcher, partial_files

@@ -8,7 +8,7 @@ from functools import partial
 
 from cryptography import x509
 
-from agent.cluster.member.settings import SETTINGS_FILE
+from agent.cluster.etcd_member.settings import SETTINGS_FILE
 from agent.config.system_files import ETCD_UNIT
 from agent.systemd.unit_manager import JOB_METHODS
 from agent.tls.key_files import CA_FILE

@@ -8,7 +8,7 @@ import math
 from unittest import mock
 
 from agent.__main__ import main
-from agent.cluster.member import supervisor
+from agent.cluster.etcd_member import supervisor
 
 if __name__ == "__main__":
     with mock.patch.object(supervisor, "REPLACE_AFTER", math.inf):

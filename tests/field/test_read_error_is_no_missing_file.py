@@ -14,8 +14,8 @@ import pytest
 from agent.app import dev_directory
 from agent.base import file_presence
 from agent.base.errors import Unavailable
-from agent.cluster.member.settings import DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.settings import DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.compat.state_import import import_old_state
 from agent.config import Config, StateConfig

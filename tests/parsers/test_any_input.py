@@ -32,10 +32,10 @@ from agent.base.mounts import find_missing_mount
 from agent.base.state_file import JsonStateFile
 from agent.base.token_file import find_token
 from agent.base.versions import describe_unsupported
-from agent.cluster.member.bolt_file import read_applied_index
-from agent.cluster.member.raft_log import is_raft_learner
-from agent.cluster.member.settings import permanent_settings
-from agent.cluster.member.versions import version_problem
+from agent.cluster.etcd_member.bolt_file import read_applied_index
+from agent.cluster.etcd_member.raft_log import is_raft_learner
+from agent.cluster.etcd_member.settings import permanent_settings
+from agent.cluster.etcd_member.versions import version_problem
 from agent.config import ConfigError, load
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key

@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.changer import MemberChanger
+from agent.cluster.etcd_member.changer import MemberChanger
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.etcd.progress import (

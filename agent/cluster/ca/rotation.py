@@ -1,6 +1,6 @@
 """Gives this head a new CA, while the other heads keep the database writable.
 
-1. The head takes its turn to interrupt its etcd member, and gives up the lead (`agent.cluster.member.interruptions`).
+1. The head takes its turn to interrupt its etcd member, and gives up the lead (`agent.cluster.etcd_member.interruptions`).
 2. The head's record gets the new CA beside the old one. This commit decides the rotation.
 3. The agent switches the files and restarts. Its etcd member restarts too, because etcd reads its CA only then.
 4. When the member is back, the record loses the old CA. Only then may the next head begin.
@@ -22,10 +22,10 @@ from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.exclusion import Claim
 from agent.base.loops import Pause
-from agent.cluster.member.interruptions import Interruptions
-from agent.cluster.member.vote_keeper import VoteKeeper
-from agent.cluster.membership.database_manager import DatabaseManager
-from agent.cluster.membership.step_log import StepLog
+from agent.cluster.etcd_member.interruptions import Interruptions
+from agent.cluster.etcd_member.vote_keeper import VoteKeeper
+from agent.cluster.lifecycle.database_manager import DatabaseManager
+from agent.cluster.lifecycle.step_log import StepLog
 from agent.cluster.state.ca_files import CaFiles
 from agent.cluster.wire import DESCRIBE_AGENT, CaState, RotationResult, Step
 from agent.database.backups import BackupManager

@@ -15,7 +15,7 @@ from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 
 PROXY_PATH = "/api/v1/database/etcd"
-"""The path at which another head's agent forwards requests to its member (`agent.cluster.member.peer_routes`)."""
+"""The path at which another head's agent forwards requests to its member (`agent.cluster.etcd_member.peer_routes`)."""
 
 
 class TlsOptions(TypedDict, total=False):

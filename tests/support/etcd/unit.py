@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from agent.base.names import ETCD_UNIT
-from agent.cluster.member.child import EtcdChild
+from agent.cluster.etcd_member.child import EtcdChild
 from agent.systemd.units import JobType
 from tests.support.etcd.program import ETCD
 from tests.support.machine.disks import DISKS

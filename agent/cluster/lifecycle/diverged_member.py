@@ -5,8 +5,8 @@ from __future__ import annotations
 import structlog
 
 from agent.base.advice import Message, Worded, ctl
-from agent.cluster.member.divergence_check import DivergenceCheck
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.etcd_member.divergence_check import DivergenceCheck
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.database.backups import BackupManager
 from agent.feature import Runtime
 from agent.peers.head_registry import HeadRegistry

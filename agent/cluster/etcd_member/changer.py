@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.member.cross_signatures import CrossSignatures
+from agent.cluster.etcd_member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import EtcdMemberChange, MemberAction, next_deputy_change, next_member_change
 from agent.peers.head_registry import HeadRegistry

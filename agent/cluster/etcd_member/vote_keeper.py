@@ -10,8 +10,8 @@ import structlog
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.errors import AgentError
-from agent.cluster.member.changer import MemberChanger
-from agent.cluster.member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.cluster.etcd_member.changer import MemberChanger
+from agent.cluster.etcd_member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.etcd.messages import ListedMember

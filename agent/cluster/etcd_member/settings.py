@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from agent.base.errors import Unavailable
 from agent.base.json_codec import JSON_ERRORS
-from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE
+from agent.cluster.etcd_member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE
 from agent.config import Config
 from agent.tls.identity import HeadIdentity, https_url
 from agent.tls.key_files import CA_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
@@ -108,8 +108,8 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
     `peers`: name and peer URL of each other member of the cluster to join. None starts a new cluster.
 
     The member trusts only this head's own CA. The certificates of other members lead to it through a cross-signature
-    (`agent.cluster.member.certificates`). etcd reads the certificates and the revocation list at each handshake, so no
-    restart is needed when a member joins or is removed.
+    (`agent.cluster.etcd_member.certificates`). etcd reads the certificates and the revocation list at each handshake,
+    so no restart is needed when a member joins or is removed.
     """
 
     def tls(certificate: str, trusted_ca: str) -> dict[str, object]:

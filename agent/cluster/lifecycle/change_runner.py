@@ -13,7 +13,7 @@ import structlog
 from agent.base.advice import Worded
 from agent.base.errors import AgentError, Conflict
 from agent.base.exclusion import Claim, Exclusion
-from agent.cluster.membership.step_log import StepLog
+from agent.cluster.lifecycle.step_log import StepLog
 
 log = structlog.get_logger()
 

@@ -8,7 +8,7 @@ from agent.base.advice import Message, ctl
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
 from agent.cluster.join.refusals import explain_joined, explain_reinstalled, explain_restored, find_reinstalled_head
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.state.directories import Membership
 from agent.heads.voters import removal_refusal
 from agent.peers.head_registry import NO_RECORD_ADVICE, HeadRegistry

@@ -19,9 +19,9 @@ from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.advice import Message, Text, command, ctl, systemctl
 from agent.base.disks import Disks
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.cluster.member.certificates import RELOAD_FILE
-from agent.cluster.member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
-from agent.cluster.member.versions import format_version, parse_version
+from agent.cluster.etcd_member.certificates import RELOAD_FILE
+from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
+from agent.cluster.etcd_member.versions import format_version, parse_version
 from agent.config.system_files import ETCD_UNIT
 from agent.systemd.units import JobType, UnitManager
 

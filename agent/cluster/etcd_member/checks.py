@@ -13,11 +13,11 @@ from agent.base import durable_files
 from agent.base.advice import Text
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.member.bolt_file import read_applied_index
-from agent.cluster.member.raft_log import is_raft_learner
-from agent.cluster.member.settings import DATABASE_FILE, LocalMember
-from agent.cluster.member.unit import EtcdUnit
-from agent.cluster.member.versions import (
+from agent.cluster.etcd_member.bolt_file import read_applied_index
+from agent.cluster.etcd_member.raft_log import is_raft_learner
+from agent.cluster.etcd_member.settings import DATABASE_FILE, LocalMember
+from agent.cluster.etcd_member.unit import EtcdUnit
+from agent.cluster.etcd_member.versions import (
     MemberVersions,
     find_missed_release,
     may_list_false_voter,

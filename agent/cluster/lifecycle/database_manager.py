@@ -11,11 +11,11 @@ from agent.base.advice import Text
 from agent.base.clock import SystemClock
 from agent.base.disks import Disks
 from agent.base.errors import AgentError
-from agent.cluster.member.bootstrap import bootstrap_etcd
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.copy import MemberCopy
-from agent.cluster.member.supervisor import MemberSupervisor
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.bootstrap import bootstrap_etcd
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.copy import MemberCopy
+from agent.cluster.etcd_member.supervisor import MemberSupervisor
+from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.config import Config
 from agent.heads.etcd_member import EtcdMemberStatus

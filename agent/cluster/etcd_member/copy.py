@@ -22,9 +22,9 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, TimedOut, Unavailable
 from agent.base.names import ETCD_COPY_UNIT
-from agent.cluster.member.child import kill_etcd, spawn_etcd
-from agent.cluster.member.settings import COMMON_SETTINGS, DATABASE_FILE, SETTINGS_FILE
-from agent.cluster.member.versions import parse_version
+from agent.cluster.etcd_member.child import kill_etcd, spawn_etcd
+from agent.cluster.etcd_member.settings import COMMON_SETTINGS, DATABASE_FILE, SETTINGS_FILE
+from agent.cluster.etcd_member.versions import parse_version
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.systemd.units import JobType, UnitManager
 

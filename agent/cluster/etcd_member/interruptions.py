@@ -12,9 +12,9 @@ from functools import partial
 from agent.base.advice import Message, Text
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict
-from agent.cluster.member.changer import MemberChanger
-from agent.cluster.member.settings import LocalMember
-from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.etcd_member.changer import MemberChanger
+from agent.cluster.etcd_member.settings import LocalMember
+from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.stop_check import reason_not_to_interrupt
 from agent.heads.voters import may_close_connections

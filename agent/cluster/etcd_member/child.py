@@ -15,8 +15,8 @@ from typing import BinaryIO
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.base.names import ETCD_UNIT
-from agent.cluster.member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
-from agent.cluster.member.unit import prepare_in_thread
+from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.cluster.etcd_member.unit import prepare_in_thread
 from agent.config.mode import DEV_ETCD_LOG
 from agent.systemd.units import JobType
 

@@ -26,11 +26,11 @@ from agent.base.formatting import rfc3339
 from agent.base.outage import Outage
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import JoinResponse, check_same_kind
-from agent.cluster.membership.change_runner import ChangeRunner, MembershipChange
-from agent.cluster.membership.database_manager import DatabaseManager
-from agent.cluster.membership.preconditions import MembershipChecks
-from agent.cluster.membership.stalled_leave import wait_until_stalled
-from agent.cluster.membership.step_log import StepLog
+from agent.cluster.lifecycle.change_runner import ChangeRunner, MembershipChange
+from agent.cluster.lifecycle.database_manager import DatabaseManager
+from agent.cluster.lifecycle.preconditions import MembershipChecks
+from agent.cluster.lifecycle.stalled_leave import wait_until_stalled
+from agent.cluster.lifecycle.step_log import StepLog
 from agent.cluster.state.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.wire import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.database.backups import BackupManager

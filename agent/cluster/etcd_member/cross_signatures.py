@@ -16,8 +16,8 @@ from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.base.json_codec import JSON_ERRORS
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.unit import prepare_in_thread
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import PeerResponse

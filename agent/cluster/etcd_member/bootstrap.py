@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.settings import make_local_member, render_settings
-from agent.cluster.member.unit import EtcdUnit, prepare_in_thread
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.settings import make_local_member, render_settings
+from agent.cluster.etcd_member.unit import EtcdUnit, prepare_in_thread
 from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.records.etcd.client import EtcdClient

@@ -12,13 +12,13 @@ import structlog
 from agent.base.advice import Message, Worded, ctl, systemctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.child import EtcdChild
-from agent.cluster.member.copy import MemberCopy
-from agent.cluster.member.supervisor import MemberSupervisor
-from agent.cluster.member.unit import HIDDEN_DIRECTORIES, EtcdUnit
-from agent.cluster.membership.clone_guard import CloneGuard
-from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.child import EtcdChild
+from agent.cluster.etcd_member.copy import MemberCopy
+from agent.cluster.etcd_member.supervisor import MemberSupervisor
+from agent.cluster.etcd_member.unit import HIDDEN_DIRECTORIES, EtcdUnit
+from agent.cluster.lifecycle.clone_guard import CloneGuard
+from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.state.ca_files import CaFiles
 from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.config import Config, ConfigError

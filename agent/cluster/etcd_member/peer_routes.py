@@ -11,7 +11,7 @@ from typing import Any
 
 from agent.base.endpoint import Endpoint
 from agent.base.errors import Unavailable
-from agent.cluster.member.supervisor import MemberSupervisor
+from agent.cluster.etcd_member.supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.record_store import RecordStore
 from agent.web.request_context import RequestContext, Result, read_body

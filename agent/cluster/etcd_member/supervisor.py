@@ -19,16 +19,16 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Pause
+from agent.cluster.etcd_member.certificates import PeerTlsFiles
+from agent.cluster.etcd_member.changer import MemberChanger
+from agent.cluster.etcd_member.checks import MemberChecks
+from agent.cluster.etcd_member.cross_signatures import CrossSignatures
+from agent.cluster.etcd_member.interruptions import Interruptions
+from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.etcd_member.settings import LocalMember, make_local_member, permanent_settings, render_settings
+from agent.cluster.etcd_member.unit import EtcdUnit, prepare_in_thread
+from agent.cluster.etcd_member.versions import MemberVersions
 from agent.cluster.join.protocol import weigh_answer
-from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.changer import MemberChanger
-from agent.cluster.member.checks import MemberChecks
-from agent.cluster.member.cross_signatures import CrossSignatures
-from agent.cluster.member.interruptions import Interruptions
-from agent.cluster.member.own_member import OwnMemberStep, next_own_member_step
-from agent.cluster.member.settings import LocalMember, make_local_member, permanent_settings, render_settings
-from agent.cluster.member.unit import EtcdUnit, prepare_in_thread
-from agent.cluster.member.versions import MemberVersions
 from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
