@@ -1,6 +1,6 @@
 """Gives this head a new CA, while the other heads keep the database writable.
 
-1. The head takes its turn to interrupt its etcd member, and gives up the lead (`agent.cluster.etcd_member.interruptions`).
+1. The head takes its turn to interrupt its etcd member, and gives up the lead (`etcd_member.interruptions`).
 2. The head's record gets the new CA beside the old one. This commit decides the rotation.
 3. The agent switches the files and restarts. Its etcd member restarts too, because etcd reads its CA only then.
 4. When the member is back, the record loses the old CA. Only then may the next head begin.

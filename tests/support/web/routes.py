@@ -36,7 +36,7 @@ _MODULES = (
     "copies.holders.routes",
     "copies.routes",
     "boot.routes",
-    "cluster.member.peer_routes",
+    "cluster.etcd_member.peer_routes",
 )
 
 
