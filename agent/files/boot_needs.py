@@ -20,18 +20,17 @@ from agent.files.file_store import FileStore, PathStatus
 from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
 from agent.files.objects.links import StoredObject, Target, has_file, iter_links, label
 from agent.files.objects.object_urls import parse_file_url
-from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.graph import Origin
+from agent.files.paths import escape_non_utf8
+from agent.files.references.boot_urls import BootUrls, list_boot_urls
 from agent.files.references.graph_builder import list_unread
-from agent.files.references.match.hosts import may_be_head, shorten_host
 from agent.files.references.match.named_path import match_path
 from agent.files.references.service import References
-from agent.files.references.texts.other_heads import Hosts
-from agent.files.references.walk import Walk
 from agent.files.wire import UnreadText
 from agent.records.record import Kind
 
 CHECK = "needs of boot configurations"
+_MAX_RESTORED = 20
+"""Names in one recommended command. The finding then has the next ones."""
 _NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository", Kind.BOOTCONFIG: "boot configuration"}
 
 
@@ -42,17 +41,6 @@ class Lack(NamedTuple):
     what: str
     problem: str
     text: str | None = None
-
-
-class _Url(NamedTuple):
-    """A URL on a head. One that certainly leads to another head is not about this head's store."""
-
-    path: str
-    may_be_here: bool
-
-
-_Urls = dict[_Url, tuple[str, str | None]]
-"""Each with the first boot configuration and text file that has it."""
 
 
 class BootNeeds:
@@ -70,16 +58,34 @@ class BootNeeds:
             return DoctorCheckResult([])
         try:
             walk, objects = await self._references.walk_booted()
-            urls = await asyncio.to_thread(_list_urls, walk, objects, self._references.list_hosts())
+            hosts = self._references.list_hosts()
+            urls = await asyncio.to_thread(list_boot_urls, walk.graph, objects, hosts, walk.outside)
+            trashed = await self._find_trashed(objects)
             lacks = await self._find_lacking_files(urls, objects)
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the file store has the reason.
         empty, of_objects = await asyncio.to_thread(_find_lacking_objects, urls, objects)
         unread = [text for text in list_unread(walk) if text.head is None]
-        findings = [*check_needs(empty, [*of_objects, *lacks]), *check_unread_texts(unread)]
+        findings = [*check_needs(empty, [*of_objects, *lacks]), *check_trashed(trashed), *check_unread_texts(unread)]
         return DoctorCheckResult(findings, is_complete=walk.is_complete)
 
-    async def _find_lacking_files(self, urls: _Urls, objects: Sequence[StoredObject]) -> list[Lack]:
+    async def _find_trashed(self, objects: Sequence[StoredObject]) -> list[Lack]:
+        """Return what the last search found to be overruled although a URL needs it, if it is still in the trash."""
+        bootconfigs = {label(one) for one in objects if one.kind == Kind.BOOTCONFIG}
+        targets = [one for one in self._references.overruled_targets if one.bootconfig in bootconfigs]
+        if not targets:
+            return []
+        back = await self._store.stat_paths(sorted({file for target in targets for file in target.paths.values()}))
+        targets = [target for target in targets if back.keys().isdisjoint(target.paths.values())]
+        in_trash = {file.filename for file in await self._store.list_trash()} if targets else set()
+        return [
+            Lack(target.bootconfig, path, "is in the trash", target.text)
+            for target in targets
+            for path, file in target.paths.items()
+            if file in in_trash
+        ]
+
+    async def _find_lacking_files(self, urls: BootUrls, objects: Sequence[StoredObject]) -> list[Lack]:
         """Find the URLs that lead into the store, and to no file there."""
         users = {url.path.rstrip("/"): user for url, user in urls.items() if url.may_be_here}
         if not users:
@@ -118,27 +124,7 @@ def _find_dead_urls(
     return {url: name for url, name in dead.items() if recorded.isdisjoint((name, url.lstrip("/")))}
 
 
-def _list_urls(walk: Walk, objects: Sequence[StoredObject], hosts: Hosts) -> _Urls:
-    """Return the URLs in the boot configurations, in the `urls` of their repositories, and in their text files."""
-    users = {link.target: label(link.bootconfig) for link in iter_links(objects)}
-    graph = walk.graph
-    urls = _Urls()
-    for source, mark in graph.marks.texts.items():
-        root = graph.root_of(mark) if mark else graph.roots[source]
-        user = root.name or root.uid if root.kind == Kind.BOOTCONFIG else None
-        if root.kind == Kind.REPO and root.field.startswith("urls"):
-            user = users.get((root.kind, root.uid)) or users.get((root.kind, root.name or ""))
-        if user is None or source.head or source.origin is Origin.REMEMBERED or source.path in walk.outside:
-            continue
-        for word in (word for line in source.scan.lines for word in line if word.is_whole_url):
-            host = word.host or ""
-            if may_be_head(host, hosts.own | hosts.others):
-                may_be_here = shorten_host(host) in hosts.own or shorten_host(host) not in hosts.others
-                urls.setdefault(_Url(unescape_non_utf8(word.text), may_be_here), (user, source.path or None))
-    return urls
-
-
-def _find_lacking_objects(urls: _Urls, objects: Sequence[StoredObject]) -> tuple[list[Lack], list[Lack]]:
+def _find_lacking_objects(urls: BootUrls, objects: Sequence[StoredObject]) -> tuple[list[Lack], list[Lack]]:
     """Return the empty objects that boot configurations name, and what is lacking behind URLs of objects."""
     by_target: dict[Target, list[StoredObject]] = {}
     for one in objects:
@@ -174,6 +160,17 @@ def check_needs(empty: Sequence[Lack], behind_urls: Sequence[Lack]) -> list[Find
         detail, items = _describe(behind_urls)
         findings.append(warning(CHECK, "URLs", detail, todo, cause="url-leads-nowhere", items=items))
     return findings
+
+
+def check_trashed(lacks: Sequence[Lack]) -> list[Finding]:
+    """Report overruled files without which a URL of a boot configuration can lead to nothing in the store."""
+    if not lacks:
+        return []
+    paths = sorted({escape_non_utf8(lack.what) for lack in lacks})[:_MAX_RESTORED]
+    restore = ctl("files", "restore", *operands(*paths))
+    todo = Message("no other file fits the URL. Unless it leads out of the store, run `{}`", restore)
+    detail, items = _describe(lacks)
+    return [warning(CHECK, "trash", detail, todo, cause="url-target-in-trash", items=items, command=restore)]
 
 
 def check_unread_texts(unread: Sequence[UnreadText]) -> list[Finding]:

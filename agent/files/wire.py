@@ -73,6 +73,15 @@ class KeptGroup(Struct, frozen=True):
     """`first` or its directory, if `overrule` would remove it. Only the largest groups are tested."""
 
 
+class OverruledReference(Struct, frozen=True):
+    """A guess that a removal overrules. The fields are those of `KeptGroup`, and `first` is a removed file."""
+
+    word: str
+    place: str
+    first: str
+    head: str | None = None
+
+
 _UNREAD = {
     "lost": "is not in the store any more",
     "empty": "has become empty",
@@ -224,6 +233,9 @@ class RemovalMeta(UnusedMeta):
     """`refused` is the reason why the removal needs `force`, with `dry_run`."""
 
     refused: NotRequired[str]
+    overruled: NotRequired[list[OverruledReference]]
+    """With `overrule`: the guesses that may mean these files. At most 1000, in which different words come first."""
+    overruled_total: NotRequired[int]
     max_plan_bytes: NotRequired[int]
     """The largest body in which this answer can be sent back as a `plan`."""
 

@@ -227,7 +227,8 @@ async def test_overruling_takes_a_directory() -> None:
 
 async def test_overruling_is_not_advised_for_a_file_that_another_rule_keeps() -> None:
     setup = make_site("sanboot $distro.iso", "a.iso")
-    assert "--overrule a.iso" in str(format_kept((await setup.service.find_unused()).meta)[-1])
+    advice = str(format_kept((await setup.service.find_unused()).meta)[-1])
+    assert ("--overrule" in advice, "a.iso" in advice) == (True, False)
     setup.set(keep=("a.iso",))
     assert not any("--overrule" in str(line) for line in format_kept((await setup.service.find_unused()).meta))
     (kept,) = (await setup.service.remove({"a.iso"}, force=True)).meta["kept"]

@@ -15,7 +15,7 @@ from agent.ctl.agent_client import ApiResponse, decode, request
 from agent.ctl.confirmed_plan import accepts_plan, send_plan
 from agent.ctl.display.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.images import file_copies
-from agent.ctl.images.kept_files import about, format_dangling, format_kept
+from agent.ctl.images.kept_files import about, format_dangling, format_kept, format_overruled
 from agent.ctl.images.store_usage import show_usage
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
@@ -79,7 +79,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_command(commands, "trash", list_trash, "List the removed files that can be restored")
     summary = "Restore removed files; status 3 if some were not restored"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
-    restoration.add_argument("filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it")
+    restoration.add_argument(
+        "filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it, or a directory"
+    )
     restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
     summary = "Delete everything in the trash permanently; status 3 if an error keeps a file"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
@@ -187,6 +189,8 @@ def _plan_removal(arguments: Namespace, doing: str, reply: _Removal) -> CommandR
     meta = reply.meta
     lines = format_kept(meta, named=bool(arguments.filename))
     lines += format_dangling(meta, "would lead")
+    lines += format_overruled(meta)
+    data |= _select_details(reply, "overruled")
     lines.append(Message("{} would go to the trash of {}.", _format_total(meta), arguments.agent.head_name))
     doubt = meta.get("refused")
     if doubt and not arguments.force:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import Message, Text, ctl, head, operands
+from agent.base.advice import Message, Text, ctl, head
 from agent.base.formatting import format_bytes, join_some
 from agent.ctl.display.output import format_count
 from agent.ctl.screen import Labelled, Line, Variant, Verbatim
-from agent.files.wire import KeptFile, KeptGroup, UnaskedHead, UnreadText, UnusedMeta
+from agent.files.wire import KeptFile, KeptGroup, RemovalMeta, UnaskedHead, UnreadText, UnusedMeta
 
 _MAX_REASONS = 20
 """The most files, or directories, of which the reason is shown. The rest is a number."""
@@ -48,6 +48,21 @@ def format_dangling(meta: UnusedMeta, verb: str) -> list[Line]:
     return [about(f"Links that {verb} to nothing: {join_some(links, _MAX_REASONS)}")] if links else []
 
 
+def format_overruled(meta: RemovalMeta) -> list[Line]:
+    """Name each reference that a removal would overrule. An agent before 0.8.0 sends none."""
+    references = meta.get("overruled", [])
+    total = meta.get("overruled_total", 0)
+    if not references:
+        return []
+    lines: list[Line] = [f"This overrules {format_count(total, 'reference')}. Go on only if each is a wrong guess:"]
+    for one in references:
+        where = Message(" on {}", head(one.head)) if one.head else ""
+        lines.append(Labelled("  ", Message('"{}" in {}{} may refer to {}', one.word, one.place, where, one.first)))
+    if total > len(references):
+        lines.append(f"  and {total - len(references)} more")
+    return lines
+
+
 def about(file: str, reason: Text = "") -> Line:
     """Return a line about a file. A terminal keeps the part with its name whole, and does not interpret it."""
     if not reason:
@@ -78,9 +93,10 @@ def _format_groups(groups: Sequence[KeptGroup]) -> list[Line]:
             place = Message(" on {}", head(group.head)) if group.head else ""
             cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, place, group.first)
             lines.append(about(f"Kept {format_count(group.files, 'file')}{size}", cause))
-    if name := next((group.overrule for group in groups if group.overrule), None):
-        removal = ctl("files", "rm", "--overrule", *operands(name))
-        lines.append(Message("If such a guess is wrong, remove the file or directory by name: {}", removal))
+    if any(group.overrule for group in groups):  # No command: only the administrator knows which guess is wrong.
+        lines.append(
+            "Nodes may need these files. If you know that one is unused, name it to `files rm` with --overrule."
+        )
     return lines
 
 

@@ -19,6 +19,7 @@ from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, 
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
 from agent.files.paths import escape_non_utf8
+from agent.files.references.boot_urls import OverruledTarget, find_overruled_targets
 from agent.files.references.budget import BudgetExceeded, limited
 from agent.files.references.graph import Graph
 from agent.files.references.graph_builder import GraphBuilder, Inputs
@@ -71,6 +72,8 @@ class References:
         """For each change of the memory."""
         self._links = LinkHistory()
         self.guard = SearchGuard(live, clock, self._builder.clear_cache)
+        self.overruled_targets: Sequence[OverruledTarget] = ()
+        """As of the last search."""
         self._answer_lock = asyncio.Lock()
         self._answered = ""
         """The token of the question for which this head has searched. Empty if it has learned something since."""
@@ -314,6 +317,9 @@ class References:
         async with self._lock:
             built = await self._builder.build(inputs)
             state = await self._memory.load()
+        self.overruled_targets = await asyncio.to_thread(
+            find_overruled_targets, built.graph, inputs.objects, inputs.hosts, state.overruled
+        )
         return ReferenceSearch(built.graph, scan, inputs.objects, built.fields, state.overruled, built.unread)
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns | None:

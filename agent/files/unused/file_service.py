@@ -30,7 +30,7 @@ from agent.files.references.service import References
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
 from agent.files.unused.disk_space import DiskSpace
 from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta
-from agent.files.unused.guessed_files import GuessedFiles, describe_file
+from agent.files.unused.guessed_files import GuessedFiles, describe_file, describe_overruled
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile, RemovalMeta, StoredFile
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
@@ -67,6 +67,9 @@ class RemovalResult:
         meta = cast("RemovalMeta", result_meta(self.removed, [*self.kept, *self.search.kept], self.search))
         if self.refusal is not None:
             meta["refused"] = self.refusal
+        if self.search.overruled.total:
+            meta["overruled"] = list(self.search.overruled.listed)
+            meta["overruled_total"] = self.search.overruled.total
         return meta
 
 
@@ -300,6 +303,9 @@ class FileService:
                 reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
             kept.append(KeptFile.of(name, reason))
         failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
+        if overrule:
+            guessed = (file.stat.filename for file in unused if file.stat.filename in causes)
+            search.overruled = await asyncio.to_thread(describe_overruled, graph, guessed)
         return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
 
     async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:

@@ -26,7 +26,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
+from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, OverruledReferences, describe_guessed
 from agent.files.unused_rules import hard_link_reason, is_only_blocked, keep_reason, untraced_reason, unused_reason
 from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
 
@@ -63,6 +63,7 @@ class SearchResult:
     unmatched_keep: list[str] = field(default_factory=list)
     """Its parts that match no file."""
     guessed: GuessedFiles = field(default_factory=GuessedFiles)
+    overruled: OverruledReferences = field(default_factory=OverruledReferences)
 
     def keep_file(self, file: FileStat, reason: Text, *, failed: bool = False) -> None:
         """Add a kept file. With `failed`, the reason is an error."""

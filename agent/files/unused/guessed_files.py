@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
+from functools import cache
+from itertools import islice, zip_longest
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -15,7 +17,8 @@ from agent.files.objects.filename_fields import is_free_text
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark, Origin, Source
 from agent.files.references.match.store_index import iter_parents
-from agent.files.wire import KeptFile, KeptGroup
+from agent.files.references.words.checksums import iter_signed_files
+from agent.files.wire import KeptFile, KeptGroup, OverruledReference
 
 MAX_KEPT_LISTED = 1000
 """The number of kept files that an answer lists, and of their groups."""
@@ -81,6 +84,46 @@ def describe_file(graph: Graph, filename: str, cause: Mark, size: int | None = N
         return kept
     field = graph.roots[cause.source]
     return replace(kept, kind=field.kind, uid=field.uid, name=field.name, field=field.field)
+
+
+class OverruledReferences(NamedTuple):
+    """`listed` has the first of the `total` references."""
+
+    listed: Sequence[OverruledReference] = ()
+    total: int = 0
+
+
+def describe_overruled(graph: Graph, filenames: Iterable[str]) -> OverruledReferences:
+    """Return every reference to these files. Their marks have only the first, and a later one may be right."""
+    examples = _find_paths_to(graph, filenames)
+    find_example = cache(lambda paths: min((examples[path] for path in paths if path in examples), default=None))
+    by_word: dict[str, dict[OverruledReference, None]] = {}
+    for source in graph.marks.texts:
+        for line, match in source.edges:
+            if example := find_example(match.paths):
+                word = escape_non_utf8(match.spelling)
+                place = _place_of(graph, Mark(source, line, match.spelling, is_guess=True, before=None))
+                reference = OverruledReference(word, place, escape_non_utf8(example), source.head or None)
+                by_word.setdefault(word, {})[reference] = None
+    # In turns, so that a word which a thousand nodes repeat hides no other.
+    in_turns = (one for turn in zip_longest(*by_word.values()) for one in turn if one is not None)
+    return OverruledReferences(list(islice(in_turns, MAX_KEPT_LISTED)), sum(map(len, by_word.values())))
+
+
+def _find_paths_to(graph: Graph, filenames: Iterable[str]) -> dict[str, str]:
+    """Return each path that keeps one of these files if a word names it, with the first such file."""
+    examples: dict[str, str] = {}
+    for filename in sorted(filenames):
+        for kept_with in (filename, *graph.checksum_lists.get(filename, ())):
+            for path in (*iter_signed_files(kept_with), *iter_parents(kept_with)):
+                examples.setdefault(path, filename)
+    known = 0
+    while known < len(examples):  # A directory leads to the targets of its links, which may have further links.
+        known = len(examples)
+        for directory, targets in graph.implied.items():
+            if reached := targets & examples.keys():
+                examples.setdefault(directory, examples[min(reached)])
+    return examples
 
 
 def _merge_descriptions(graph: Graph, guessed: Mapping[Mark, Sequence[str]]) -> dict[Mark, list[str]]:
