@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -24,6 +25,9 @@ def run_in_own_kernel(place: Path, disk: Path, script: str) -> None:
     init = place / "init"
     init.write_text(_INIT.format(root=ROOT, place=place, script=script.replace("PYTHON", sys.executable)))
     init.chmod(0o755)
+    library = place / "whole_xstate.so"
+    source = Path(__file__).with_name("whole_xstate.c")
+    subprocess.run(["gcc", "-shared", "-fPIC", "-Wl,-z,now", "-o", library, source], check=True)
     command = [
         "linux.uml",
         "rootfstype=hostfs",
@@ -34,7 +38,10 @@ def run_in_own_kernel(place: Path, disk: Path, script: str) -> None:
         f"init={init}",
         "con=null",
     ]
-    kernel = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=400, check=False)
+    environment = {**os.environ, "LD_PRELOAD": str(library)}
+    kernel = subprocess.run(
+        command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=400, check=False
+    )
     status = place / "status"
     assert status.exists(), f"the kernel did not run the script: {kernel.stdout}"
     assert status.read_text().strip() == "0", (place / "output").read_text()
