@@ -20,15 +20,16 @@ _CLUSTER_ONLY_FIELDS = ("peer_url", "evicted", "witness")
 def select_standalone_records(records: Sequence[Record], self_uid: str, cluster: dict[str, Any]) -> list[Record]:
     """Return the records that a head keeps alone: its own, the objects, and their releases.
 
-    `cluster` is the body of the new cluster's record.
+    `cluster` is the body of the new cluster's record. None gets the revision 0, as those from a join have: a
+    compare-and-set takes that for a missing record.
     """
-    kept = [Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, cluster)]
+    kept = [Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 1, cluster)]
     for record in records:
         if record.kind in (*OBJECT_KINDS, Kind.RELEASE):
             kept.append(record)
         elif (record.kind, record.uid) == (Kind.HEAD, self_uid):
             body = {name: value for name, value in record.body.items() if name not in _CLUSTER_ONLY_FIELDS}
-            kept.append(Record(record.kind, record.uid, record.revision, body))
+            kept.append(Record(record.kind, record.uid, max(record.revision, 1), body))
     return kept
 
 

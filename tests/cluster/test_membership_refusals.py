@@ -22,8 +22,9 @@ from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.config.mode import DEV_ADDRESS
 from agent.heads.wire import RecordSource
 from agent.peers.membership_state import Evidence
-from agent.records.record import Kind
-from agent.records.record_store import ETCD, SQLITE, Delete, Put
+from agent.records.cluster_records import select_standalone_records
+from agent.records.record import Kind, Record
+from agent.records.record_store import ABSENT, ETCD, SQLITE, Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import Claims
@@ -496,3 +497,15 @@ async def test_a_stalled_leave_names_the_silent_head_and_goes_on(tmp_path):
             await leaving
         assert member.registry.state == "leaving"
     await wait_for(lambda: member.restarts)
+
+
+async def test_a_head_that_cannot_leave_is_told_to_evict_the_one_that_has_departed(member):
+    member.database.etcd_members = [voter(ME)]
+    member.registry.record_evidence({PEER: Evidence.OTHER_CLUSTER})
+    with pytest.raises(Conflict, match=f"cw-headctl heads evict {PEER}"):
+        await member.manager.leave()
+
+
+def test_a_head_that_continues_alone_right_after_its_join_can_change_its_records():
+    kept = select_standalone_records([Record(Kind.HEAD, ME, ABSENT, {})], ME, {"id": CLUSTER})
+    assert [record.revision != ABSENT for record in kept] == [True, True]

@@ -38,7 +38,8 @@ def join_as_advised(head, sponsor):
         if done.returncode == 0:
             assert before <= images(head), f"the join of {head.name} has discarded records unasked"
         elif "cw-headctl leave" in done.stderr:
-            ctl(head, "leave", "--yes")
+            if eviction := re.search(r"cw-headctl (heads evict \w+)", ctl(head, "leave", "--yes").stderr):
+                ctl(head, *eviction[1].split(), "--yes")
         elif "--force" in done.stderr:
             assert _WARNING.search(done.stderr) or "give up its records" in done.stderr, done.stderr
             done = join(head, sponsor, "--force")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, ctl, head
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
 from agent.cluster.join.refusals import explain_joined, explain_reinstalled, explain_restored, find_reinstalled_head
@@ -115,7 +115,13 @@ class MembershipChecks(Struct, frozen=True):
             )
         if self.store.problem:
             raise Unavailable(Message("cannot leave: {}", self.store.problem))
+        departed = [uid for uid in self.other_heads() if self.registry.evidence.get(uid) is Evidence.OTHER_CLUSTER]
         if why := removal_refusal(await self.database.members(probe=True), self.registry.self_uid):
+            if departed:
+                evict = ctl("heads", "evict", departed[0])
+                why = Message(
+                    "{}. {} now belongs to another cluster. First run: {}", why, head(departed[0], "Head "), evict
+                )
             raise Conflict(Message("cannot leave: {}", why), code="quorum")
 
     def check_recovery(self) -> None:
