@@ -165,7 +165,7 @@ async def test_a_single_head_starts_although_systemd_does_not_stop_a_leftover_me
 @pytest.mark.parametrize("error", [KeyError("odd"), Unavailable("the cluster is away")])
 async def test_the_error_of_a_change_of_membership_outlives_its_client(tmp_path, error):
     async with LocalHead(tmp_path).built() as head:
-        membership = head.agent.cluster.lifecycle
+        membership = head.agent.cluster.membership
 
         async def change():
             client.cancel()

@@ -47,13 +47,13 @@ async def test_a_refused_join_changes_nothing(heads: list[ClusterHead]) -> None:
     before = (second.state / "current").readlink()
     invitation = await first.invitation()
     with pytest.raises(Conflict) as alone:
-        await second.agent.cluster.lifecycle.join(invitation)
+        await second.agent.cluster.membership.join(invitation)
     assert alone.value.code == "not-a-cluster"
     await first.form()
     with pytest.raises(Forbidden):
-        await second.agent.cluster.lifecycle.join(replace(invitation, token=f"{invitation.token}x"))
+        await second.agent.cluster.membership.join(replace(invitation, token=f"{invitation.token}x"))
     with pytest.raises(Conflict) as other:
-        await second.agent.cluster.lifecycle.join(replace(invitation, ca_sha256="0" * 64))
+        await second.agent.cluster.membership.join(replace(invitation, ca_sha256="0" * 64))
     assert other.value.code == "wrong-ca"
     assert ((second.state / "current").readlink(), (second.state / "next").is_symlink()) == (before, False)
     await second.records.commit(IMAGE)
@@ -78,11 +78,11 @@ async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[Clus
     with pytest.raises(Unavailable) as refused:
         await second.records.commit(IMAGE)
     assert refused.value.code == "changing"
-    await wait_for(lambda: second.agent.cluster.lifecycle.steps)
+    await wait_for(lambda: second.agent.cluster.membership.steps)
     with pytest.raises(Conflict, match=r"join that cluster, at https://127\.0\.0\.1:1") as busy:
-        await third.agent.cluster.lifecycle.join(invitation)
+        await third.agent.cluster.membership.join(invitation)
     assert busy.value.code == "busy"
-    assert await second.agent.cluster.lifecycle.abort_join()
+    assert await second.agent.cluster.membership.abort_join()
 
     await second.records.commit(IMAGE)
     assert memberships.pending() is None
@@ -100,8 +100,8 @@ async def test_a_repeated_join_request_gets_the_same_answer(heads: list[ClusterH
         request = msgspec.to_builtins(make_join_request(own, second.uid, clock.now(), witness=False))
         answers = [await client.join(host, invitation.token, request) for _ in range(2)]
         with pytest.raises(Forbidden) as used:
-            await third.agent.cluster.lifecycle.join(invitation)
-        joined = await second.agent.cluster.lifecycle.join(invitation)
+            await third.agent.cluster.membership.join(invitation)
+        joined = await second.agent.cluster.membership.join(invitation)
 
     assert answers[0].heads.keys() == answers[1].heads.keys() == {first.uid, second.uid}
     assert (used.value.code, joined.already) == ("token-used", False)
@@ -120,7 +120,7 @@ async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]
         assert (await names(second), second.agent.database.membership.engine) == (["rocky"], ETCD)
 
         starts = second.starts
-        left = await second.agent.cluster.lifecycle.leave()
+        left = await second.agent.cluster.membership.leave()
         await second.restarted(starts)
         await first.agent.registry.load()
     told = [(line["event"], line.get("head_uid"), line.get("by")) for line in lines]
@@ -142,8 +142,8 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     assert site_ca in (first.agent.registry.members.heads[second.uid].ca_pem or "")
 
     await second.invitation()
-    leaving = asyncio.create_task(second.agent.cluster.lifecycle.leave())
-    await wait_for(lambda: second.agent.cluster.lifecycle.steps)
+    leaving = asyncio.create_task(second.agent.cluster.membership.leave())
+    await wait_for(lambda: second.agent.cluster.membership.steps)
     refusal = await second.answer("POST", "/head/token", {"permissions": ["HeadsRead"]}, 503)
     assert "is leaving" in refusal["reason"]
     await leaving
@@ -175,7 +175,7 @@ async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[Cluste
         await database.store.commit(IMAGE)
     await wait_for(lambda: database.store.problem)
     with pytest.raises(Unavailable, match="cannot leave"):
-        await second.agent.cluster.lifecycle.leave()
+        await second.agent.cluster.membership.leave()
     assert MembershipDirectories(second.state).pending() is None
 
 
@@ -190,9 +190,9 @@ async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[Cl
     await first.etcd.end(signal.SIGKILL)
     second.restart()
     await second.restarted(starts)
-    await wait_for(lambda: second.agent.cluster.lifecycle.steps)
+    await wait_for(lambda: second.agent.cluster.membership.steps)
 
-    await second.agent.cluster.lifecycle.recover()
+    await second.agent.cluster.membership.recover()
 
     await second.restarted(starts + 1)
     assert (await names(second), second.agent.database.membership.engine) == (["rocky"], SQLITE)
@@ -217,7 +217,7 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
     for force in (False, True):
         await wait_for(lambda: first.agent.database.store.has_quorum)
         with pytest.raises(Conflict, match="has lost its state") as refusal:
-            await second.agent.cluster.lifecycle.join(replace(await first.invitation(), force=force))
+            await second.agent.cluster.membership.join(replace(await first.invitation(), force=force))
         assert refusal.value.code == "joined-elsewhere"
         assert f"cw-headctl heads evict {first.uid}" in refusal.value.reason
         assert "leave" not in refusal.value.reason

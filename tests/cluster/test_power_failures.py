@@ -68,11 +68,11 @@ async def test_recovery_has_the_writes_that_only_the_member_got(pair: list[Clust
     calls = []
     peer = await asyncio.start_server(lambda _reader, writer: calls.append(writer.close()), lost.address, 52392)
     async with peer:
-        plan = await left.agent.cluster.lifecycle.plan_recovery()
+        plan = await left.agent.cluster.membership.plan_recovery()
     assert (plan.source, plan.images, calls) == ("member", 20, [])
 
     starts = left.starts
-    result = await left.agent.cluster.lifecycle.recover()
+    result = await left.agent.cluster.membership.recover()
     await left.restarted(starts)
 
     assert (result.source, await count_images(left)) == ("member", 20)
@@ -86,12 +86,12 @@ async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[Cl
     lost.stop()
     await wait_for(lambda: not left.records.has_quorum, seconds=30)
 
-    plan = await left.agent.cluster.lifecycle.plan_recovery()
+    plan = await left.agent.cluster.membership.plan_recovery()
     assert (plan.source, plan.reason) == ("copy", "this head's member of the database has no newer records")
 
     (left.state / "etcd.data" / DATABASE_FILE).write_bytes(b"damaged" * 4096)
     starts = left.starts
-    result = await left.agent.cluster.lifecycle.recover()
+    result = await left.agent.cluster.membership.recover()
     await left.restarted(starts)
 
     assert (result.source, await count_images(left)) == ("copy", 1)
@@ -108,7 +108,7 @@ async def test_with_a_corrupt_log_the_database_file_counts_and_the_result_warns(
     await lag_behind_the_member(lost, left)
     next(left.state.glob("etcd.data/member/wal/*.wal")).write_bytes(b"corrupt" * 4096)
 
-    plan = await left.agent.cluster.lifecycle.plan_recovery()
+    plan = await left.agent.cluster.membership.plan_recovery()
 
     assert plan.reason.startswith("the log of this head's member may have newer records, but cannot be read")
     assert plan.unread_data
@@ -129,7 +129,7 @@ async def test_an_evicted_head_leaves_with_what_only_its_member_got(tmp_path: Pa
         await evicted.restarted(starts)
         await wait_for(lambda: evicted.agent.registry.problem, seconds=60)
 
-        result = await evicted.agent.cluster.lifecycle.leave()
+        result = await evicted.agent.cluster.membership.leave()
         await evicted.restarted(starts + 1)
 
         assert (result.records.unread_data, await count_images(evicted)) == (None, 1)
@@ -178,7 +178,7 @@ async def test_forced_join_to_its_own_cluster_keeps_the_member(pair: list[Cluste
     await wait_for(lambda: not second.records.has_quorum, seconds=30)
 
     with pytest.raises(Conflict, match="already belongs to that cluster"):
-        await second.agent.cluster.lifecycle.join(invitation)
+        await second.agent.cluster.membership.join(invitation)
 
     first.etcd.has_power = second.etcd.has_power = True
     await second.write(image(0))
@@ -192,7 +192,7 @@ async def test_forced_join_backs_up_the_writes_that_only_the_member_got(tmp_path
         await lost.wait_for_voters(lost, left)
         await lag_behind_the_member(lost, left)
 
-        await left.agent.cluster.lifecycle.join(replace(await other.invitation(), force=True))
+        await left.agent.cluster.membership.join(replace(await other.invitation(), force=True))
 
         records = archive.read_records(max(left.state.glob("backups/*.db")))
         assert sum(record.kind is Kind.IMAGE for record in records) == 20
@@ -209,7 +209,7 @@ async def test_evicted_head_leaves_with_the_writes_that_only_its_member_got(pair
     await evicted.restarted(starts)
     await wait_for(lambda: evicted.agent.registry.problem, seconds=30)
 
-    await evicted.agent.cluster.lifecycle.leave()
+    await evicted.agent.cluster.membership.leave()
 
     await evicted.restarted(starts + 1)
     assert await count_images(evicted) == 20

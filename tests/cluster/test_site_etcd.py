@@ -24,9 +24,9 @@ def site_head(directory: Path, number: int, etcd: Etcd) -> LocalHead:
 
 async def test_a_second_cluster_is_not_formed_in_the_same_etcd(tmp_path: Path, one_etcd: Etcd) -> None:
     async with site_head(tmp_path, 1, one_etcd).built() as first, site_head(tmp_path, 2, one_etcd).built() as second:
-        await first.agent.cluster.lifecycle.form_cluster()
+        await first.agent.cluster.membership.form_cluster()
         with pytest.raises(Conflict) as refused:
-            await second.agent.cluster.lifecycle.form_cluster()
+            await second.agent.cluster.membership.form_cluster()
     assert refused.value.code == "occupied"
 
 

@@ -78,7 +78,7 @@ class ClusterHead(LocalHead):
     async def form(self) -> None:
         """Form a cluster of this head alone."""
         starts = self.starts
-        await self.agent.cluster.lifecycle.form_cluster()
+        await self.agent.cluster.membership.form_cluster()
         await self.restarted(starts)
 
     async def invitation(self) -> JoinParameters:
@@ -92,7 +92,7 @@ class ClusterHead(LocalHead):
         starts = self.starts
         # All heads share one event loop. If the start of one has held it up, the other must confirm its quorum again.
         await wait_for(lambda: other.records.has_quorum, seconds=LONG)
-        await self.agent.cluster.lifecycle.join(await other.invitation())
+        await self.agent.cluster.membership.join(await other.invitation())
         await self.restarted(starts)
 
     def knows_its_vote(self) -> bool:
