@@ -558,3 +558,14 @@ async def test_a_head_without_a_quorum_forwards_no_request_to_its_member(member:
     member.store.staleness = 60.0
     with pytest.raises(Unavailable, match="no connection to the quorum"):
         await forward_to_etcd(None, member.supervisor, member.store)
+
+
+async def test_a_proof_of_removal_outweighs_a_quorum_from_seconds_ago(member):
+    member.clock.move(60)
+    member.answer = lambda: {"cluster": CLUSTER}
+    await member.supervisor.ask_other_heads()
+    with pytest.raises(Unavailable, match="was removed"):
+        await member.reconcile()
+    member.answer = lambda: {"cluster": CLUSTER, "signature": "signed"}
+    await member.reconcile()
+    assert member.registry.state == "member"

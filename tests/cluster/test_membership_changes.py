@@ -15,7 +15,6 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
 from agent.cluster.join.client import JoinClient, make_join_request
 from agent.cluster.join.protocol import HeadEndpoint
-from agent.cluster.lifecycle.preconditions import MembershipChecks
 from agent.cluster.state.directories import JoinAttempt, Membership, MembershipDirectories
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
@@ -154,13 +153,15 @@ async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[Cluster
     """The other heads refuse it already. That looked like a lost quorum, and the advice was a recovery."""
     first, second, third = heads
     await form_cluster(*heads)
-    database, registry = third.agent.database, third.agent.registry
-    checks = MembershipChecks(database.membership, database.store, database, registry, site_etcd=False)
+    starts = third.starts
 
     await first.agent.heads.service.remove(third.uid)
     await wait_for(lambda: third.uid not in second.agent.registry.members.heads)
 
-    await checks.check_leave()
+    await third.agent.cluster.membership.leave()
+
+    await third.restarted(starts)
+    assert third.agent.registry.state == "alone"
 
 
 async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[ClusterHead]) -> None:

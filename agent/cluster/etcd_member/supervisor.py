@@ -264,12 +264,18 @@ class MemberSupervisor:
 
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
-        answers = {} if self._store.has_quorum else await self._collect_evidence()
-        self._registry.record_evidence({} if self._store.has_quorum else answers)  # It may have returned meanwhile.
+        answers = {}
+        if self._is_in_doubt():
+            answers = await self._collect_evidence()
+        self._registry.record_evidence(answers if self._is_in_doubt() else {})  # The quorum may have returned.
         if self.is_shut_out:
             await self._unit.stop()
             self._update_endpoints()
             raise Unavailable(REMOVED_MESSAGE, code="removed")
+
+    def _is_in_doubt(self) -> bool:
+        """This head's own quorum outlasts an eviction by some seconds, so only the other heads can lift a proof."""
+        return not self._store.has_quorum or self.is_shut_out
 
     # --- This head's member ---
 
