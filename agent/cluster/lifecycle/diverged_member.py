@@ -37,7 +37,7 @@ async def restart_if_diverged(
             backup=backup.name,
             todo=Worded(
                 Message(
-                    "if this head had the right records, restore them, which discards later changes. Run here: {}",
+                    "if this head had the right records, and later changes may be discarded, run here: {}",
                     ctl("database", "restore", backup.name, root=True),
                 )
             ),

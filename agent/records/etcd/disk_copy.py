@@ -154,7 +154,7 @@ class DiskCopy:
                 todo=Worded(
                     Message(
                         "only if heads or etcd were restored from snapshots, and this head had the right records, "
-                        "restore them, which discards later changes. Run here: {}",
+                        "and later changes may be discarded, run here: {}",
                         ctl("database", "restore", name, root=True),
                     )
                 ),
