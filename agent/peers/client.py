@@ -70,6 +70,7 @@ class HttpPeerClient(PeerClient):
         timeout: float = 10.0,
         headers: Mapping[str, str] | None = None,
         largest: int = MAX_RESPONSE_BYTES,
+        is_relayed: bool = False,
     ) -> PeerResponse:
         """Send a request to another head. Raises Unavailable (`unreachable`) or NotFound."""
         target = self.target(uid)
@@ -84,6 +85,7 @@ class HttpPeerClient(PeerClient):
                 timeout=timeout,
                 headers=headers or {},
                 largest=largest,
+                is_relayed=is_relayed,
             )
 
     @override

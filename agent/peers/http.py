@@ -37,6 +37,8 @@ So a few lost packets in a row do not make a head suspect.
 """
 _MAX_VALUES = 2_000_000
 """JSON values in a response. A decoded value can need 50 times the memory of its text, and decoding blocks the loop."""
+_MAX_DECODED_FIELD = 2**20
+"""Bytes. A larger field of a relayed response stays encoded."""
 
 
 def client_session(
@@ -86,6 +88,7 @@ async def send_request(
     timeout: float,
     headers: Mapping[str, str],
     largest: int = MAX_RESPONSE_BYTES,
+    is_relayed: bool = False,
 ) -> PeerResponse:
     """Send a request to the agent at `url`. Raises Unavailable (`unreachable`). `name` is for errors."""
     all_headers = {"Accept-Encoding": "identity", **headers}
@@ -98,7 +101,7 @@ async def send_request(
                 method, api_url(url, path), json=body, headers=all_headers, allow_redirects=False
             ) as response,
         ):
-            return await read_response(response, url, largest)
+            return await read_response(response, url, largest, is_relayed=is_relayed)
     except CLIENT_ERRORS as err:
         raise unreachable_error(name, url, err) from err
 
@@ -144,10 +147,16 @@ class _NotAnAgent(Exception):
     """The response does not come from an agent."""
 
 
-async def read_response(response: aiohttp.ClientResponse, url: str, largest: int = MAX_RESPONSE_BYTES) -> PeerResponse:
+async def read_response(
+    response: aiohttp.ClientResponse, url: str, largest: int = MAX_RESPONSE_BYTES, *, is_relayed: bool = False
+) -> PeerResponse:
     try:
-        text = await _read_body(response, largest)
-        return PeerResponse(response.status, _decode_envelope(text), dict(response.headers))
+        text = await _read_body(response, url, largest)
+        if is_relayed and len(text) > _MAX_DECODED_FIELD:
+            envelope = await asyncio.to_thread(_decode_small_fields, text)
+        else:
+            envelope = _decode_envelope(text)
+        return PeerResponse(response.status, envelope, dict(response.headers))
     except _NotAnAgent as err:
         raise Unavailable(f"the server at {url} is not a head agent: {err}", code="unreachable") from err
 
@@ -166,17 +175,36 @@ async def _read_chunks(response: aiohttp.ClientResponse, name: Text) -> AsyncIte
         yield chunk
 
 
-async def _read_body(response: aiohttp.ClientResponse, largest: int) -> bytes:
-    chunks, total = [], 0
+async def _read_body(response: aiohttp.ClientResponse, url: str, largest: int) -> bytearray:
+    body = bytearray()
     async for chunk in response.content.iter_any():
-        total += len(chunk)
-        if total > largest:
-            raise _NotAnAgent(f"its answer is larger than {largest} bytes")
-        chunks.append(chunk)
-    return b"".join(chunks)
+        body += chunk
+        if len(body) > largest:
+            raise Unavailable(f"the answer of {url} is larger than {largest} bytes", code="unreachable")
+    return body
 
 
-def _decode_envelope(text: bytes) -> dict[str, Any]:
+class _LargeFields(msgspec.Struct):
+    """The fields of an envelope that may have any size."""
+
+    data: msgspec.Raw = msgspec.Raw()
+    kept: msgspec.Raw = msgspec.Raw()
+    meta: msgspec.Raw = msgspec.Raw()
+
+
+def _decode_small_fields(text: bytearray) -> dict[str, Any]:
+    try:
+        large = msgspec.structs.astuple(msgspec.json.decode(text, type=_LargeFields))
+        if len(text) - sum(map(len, large)) > MAX_RESPONSE_BYTES:  # Millions of fields would fill the memory.
+            raise _NotAnAgent(f"its answer has more than {MAX_RESPONSE_BYTES} bytes beside its data")
+        fields = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
+    except JSON_ERRORS as err:
+        raise _NotAnAgent("its answer is not a JSON object") from err
+    small = {name: field for name, field in fields.items() if len(field) <= _MAX_DECODED_FIELD}
+    return fields | _decode_envelope(msgspec.json.encode(small))
+
+
+def _decode_envelope(text: bytes | bytearray) -> dict[str, Any]:
     if not text:
         return {}
     if sum(text.count(mark) for mark in (b"{", b"[", b",")) > _MAX_VALUES:

@@ -13,6 +13,8 @@ from agent.base.advice import Message, read_steps
 
 MAX_RESPONSE_BYTES, MAX_LIST_RESPONSE_BYTES = 4 * 2**20, 64 * 2**20
 """The most bytes that are read of a response: the default, and the value for lists of files."""
+MAX_RELAYED_BYTES = 256 * 2**20
+"""The most bytes of a response that is only passed on to a client."""
 CREDENTIALS_CHANGED = "changed"
 """The code of the error if a connection ends because a record or a certificate has changed. Connect again."""
 _MAX_REASON_LENGTH, _MAX_CODE_LENGTH = 500, 40
@@ -79,10 +81,12 @@ class PeerClient(Protocol):
         timeout: float = 10.0,
         headers: Mapping[str, str] | None = None,
         largest: int = MAX_RESPONSE_BYTES,
+        is_relayed: bool = False,
     ) -> PeerResponse:
         """Send a request. Returns the response of any status.
 
         `path` has no prefix, and may have a query. A response of more than `largest` bytes raises Unavailable.
+        With `is_relayed`, the large fields of the envelope are not decoded, and stay `msgspec.Raw`.
         """
         ...
 

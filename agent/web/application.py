@@ -103,14 +103,15 @@ class ApiApplication:
         self.http_metrics.in_flight += 1
         try:
             result, error = await self._handle(request, entry)
-            response, after_response = success_response(result), result.after_response
+            response = success_response(result, self.http_metrics)
+            after_response = result.after_response
         except errors.AgentError as err:
             error = err
             if err.code == "no-quorum" and (removed := self._cluster.removal()):  # The quorum will not return.
                 error = errors.Unavailable(removed, code=err.code)
             elif err.code in ("no-quorum", "two-heads") and clock_problem:
                 error = type(err)(clock_problem, code=err.code)  # The usual advice, a recovery, splits the cluster.
-            response = error_response(error)
+            response = error_response(error, self.http_metrics)
             if err.code == "bad-http":  # It is not certain where the next request begins.
                 response.force_close()
         except Exception:  # noqa: BLE001  log_exception logs the traceback

@@ -7,11 +7,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict
 from uuid import uuid4
 
+from msgspec import Raw
+
 from agent.base.advice import Message, head
 from agent.base.errors import AgentError, Forbidden, InvalidValue
 from agent.base.wire import QUESTION_HEADER
 from agent.peers.head_status import HeadState
-from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
+from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient
 from agent.web.forwarding import operator_headers
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import API_PREFIX, SCOPE, Route
@@ -82,13 +84,14 @@ async def _ask_head(
             path,
             timeout=timeout,
             headers=headers,
-            largest=MAX_LIST_RESPONSE_BYTES,
+            largest=MAX_RELAYED_BYTES,
+            is_relayed=True,
         )
     except AgentError as err:
         return _failure(err)
     if response.status < 400 and "data" in response.envelope:
         return {name: value for name, value in response.envelope.items() if name != "success"}
-    done = {"data": response.data} if isinstance(response.data, list) else {}
+    done = {"data": response.data} if isinstance(response.data, list | Raw) else {}
     return done | _failure(AgentError(response.message, code=response.code or "failed"))
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
+from itertools import chain
 from typing import Any
 
 from aiohttp import web
@@ -11,6 +12,8 @@ from aiohttp import web
 from agent.base import errors
 from agent.base.json_codec import encode_json
 from agent.tls.limits import BUFFER_BYTES
+from agent.web.http_metrics import HttpMetrics
+from agent.web.long_lists import iter_json
 from agent.web.request_context import Result
 
 HTTP_STATUS: dict[type[errors.AgentError], int] = {
@@ -32,21 +35,22 @@ HTTP_STATUS: dict[type[errors.AgentError], int] = {
 _JSON = "application/json"
 
 
-def success_response(result: Result) -> web.StreamResponse:
-    """Return the response for a handler's result."""
+def success_response(result: Result, metrics: HttpMetrics | None = None) -> web.StreamResponse:
+    """Return the response for a handler's result. `metrics` counts the bytes of a body without a Content-Length."""
     if result.sent_response is not None:
         return result.sent_response
-    body = result.body
-    if body is None:
-        envelope = {"success": True, "data": result.data, **result.extra_fields}
-        body = encode_json({**envelope, "meta": result.meta} if result.meta else envelope)
     headers = {"Content-Type": _JSON, **result.headers}
     if result.revision is not None:
         headers["ETag"] = f'"{result.revision}"'
-    return _response(body, result.status, headers)
+    if isinstance(result.body, bytes):
+        return _response(result.body, result.status, headers)
+    envelope = result.body or {"success": True, "data": result.data, **result.extra_fields}
+    if result.meta:
+        envelope["meta"] = result.meta
+    return _json_response(envelope, result.status, headers, metrics)
 
 
-def error_response(err: errors.AgentError) -> web.Response:
+def error_response(err: errors.AgentError, metrics: HttpMetrics | None = None) -> web.Response:
     """Return the response for an expected error."""
     body: dict[str, Any] = {"success": False, "reason": err.reason, "code": err.code}
     if not err.message.is_plain:
@@ -63,13 +67,26 @@ def error_response(err: errors.AgentError) -> web.Response:
     if isinstance(err, errors.Unauthorized):
         headers["WWW-Authenticate"] = 'Bearer realm="clusterware"'
     status = next((HTTP_STATUS[kind] for kind in type(err).__mro__ if kind in HTTP_STATUS), 500)
-    return _response(encode_json(body), status, headers)
+    return _json_response(body, status, headers, metrics)
 
 
 def internal_error_response() -> web.Response:
     """Return the response for a bug. Only the journal has the traceback."""
     body = {"success": False, "reason": "internal error. The agent's journal has the details", "code": "internal"}
     return web.Response(body=encode_json(body), status=500, content_type=_JSON)
+
+
+def _json_response(envelope: object, status: int, headers: dict[str, str], metrics: HttpMetrics | None) -> web.Response:
+    """Return a response that encodes a long list while it is sent, in chunks. The status is decided by then."""
+    parts = iter_json(envelope)
+    start: list[bytes | memoryview] = []
+    size = 0
+    for part in parts:
+        start.append(part)
+        size += len(part)
+        if size > BUFFER_BYTES and len(start) > 1:
+            return web.Response(body=_pieces(chain(start, parts), metrics), status=status, headers=headers)
+    return _response(b"".join(start), status, headers)
 
 
 def _response(body: bytes, status: int, headers: dict[str, str]) -> web.Response:
@@ -79,10 +96,13 @@ def _response(body: bytes, status: int, headers: dict[str, str]) -> web.Response
     """
     if len(body) <= BUFFER_BYTES:
         return web.Response(body=body, status=status, headers=headers)
-    return web.Response(body=_pieces(body), status=status, headers={**headers, "Content-Length": str(len(body))})
+    return web.Response(body=_pieces([body]), status=status, headers={**headers, "Content-Length": str(len(body))})
 
 
-async def _pieces(body: bytes) -> AsyncIterator[bytes]:
-    for start in range(0, len(body), BUFFER_BYTES):
-        yield body[start : start + BUFFER_BYTES]
-        await asyncio.sleep(0)  # TLS learns of a broken connection only in the next step of the event loop.
+async def _pieces(parts: Iterable[bytes | memoryview], metrics: HttpMetrics | None = None) -> AsyncIterator[bytes]:
+    for part in parts:
+        if metrics is not None:
+            metrics.sent_bytes += len(part)
+        for start in range(0, len(part), BUFFER_BYTES):
+            yield bytes(part[start : start + BUFFER_BYTES])
+            await asyncio.sleep(0)  # TLS learns of a broken connection only in the next step of the event loop.

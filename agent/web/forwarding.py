@@ -5,14 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-import msgspec
-
 from agent.base.advice import Message, head
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.base.wire import QUESTION_HEADER
 from agent.config import Config
 from agent.log.setup import REQUEST_ID
-from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient, PeerResponse
+from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient, PeerResponse
 from agent.web.event_streams import EVENT_STREAM_TYPE, split_at_events
 from agent.web.request_context import RequestContext, Result, parse_object, read_body
 from agent.web.router import API_PREFIX, Route, RouteAccess
@@ -48,7 +46,8 @@ async def forward(
         parse_object(raw) if raw.strip() else None,
         timeout=config.services.timeout + _EXTRA_TIMEOUT,
         headers=headers,
-        largest=MAX_LIST_RESPONSE_BYTES,
+        largest=MAX_RELAYED_BYTES,
+        is_relayed=True,
     )
     return _peer_result(response)
 
@@ -104,6 +103,6 @@ def _peer_result(response: PeerResponse) -> tuple[Result, AgentError | None]:
         for name in _RESPONSE_HEADERS
         if (value := by_name.get(name.lower())) is not None and value.isascii() and value.isprintable()
     }
-    body = msgspec.json.encode(response.envelope) if response.envelope else b""
+    body = dict(response.envelope) or b""
     error = AgentError(response.reason, code=response.code) if response.status >= 400 else None
     return Result(status=response.status, body=body, headers=headers), error

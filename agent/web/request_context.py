@@ -34,6 +34,8 @@ T = TypeVar("T")
 
 _UNKNOWN_OR_MISSING_FIELD = re.compile(r"Object (contains unknown|missing required) field `(.*)`", re.DOTALL)
 _ETAG_LIST = re.compile(r'\d+|(?:W/)?"[!#-~]*"(?:\s*,\s*(?:W/)?"[!#-~]*")*', re.ASCII)
+_MAX_PARSED_IN_LOOP = 2**20
+"""Bytes. A larger body is parsed in a thread."""
 
 BODY_TIMEOUT = 30
 """Seconds within which a body must arrive."""
@@ -131,6 +133,8 @@ class RequestContext:
         Raises BadRequest, ContentTooLarge, InvalidValue.
         """
         raw = await self._read_body()
+        if len(raw) > _MAX_PARSED_IN_LOOP:
+            return await asyncio.to_thread(lambda: convert_body(parse_object(raw), shape))
         return convert_body({} if optional and not raw.strip() else parse_object(raw), shape)
 
     async def _read_body(self) -> bytes:
@@ -154,6 +158,7 @@ class Result(Generic[Data]):
     """The result of a handler: the fields of the envelope, or a response that is already encoded or sent."""
 
     data: Data = cast("Any", None)  # noqa: RUF009
+    """An iterator is sent as a list. It runs in the event loop after the status is sent, so it must not fail."""
     status: int = 200
     meta: Mapping[str, Any] | None = None
     extra_fields: Mapping[str, Any] = field(default_factory=dict)
@@ -161,8 +166,8 @@ class Result(Generic[Data]):
     revision: int | None = None
     """The revision of the one record in `data`, for the ETag."""
     headers: Mapping[str, str] = field(default_factory=dict)
-    body: bytes | None = None
-    """The whole body, if it is already encoded."""
+    body: bytes | dict[str, Any] | None = None
+    """The whole body: already encoded, or the envelope of another head."""
     sent_response: web.StreamResponse | None = None
     """A stream that has ended, or the response to an upgrade."""
     after_response: Callable[[], Awaitable[object]] | None = None

@@ -207,6 +207,23 @@ async def test_a_response_with_too_many_values_is_refused(asking: Asking) -> Non
             await asking.peers.request(PEER, "GET", "/x", largest=MAX_LIST_RESPONSE_BYTES)
 
 
+async def test_a_long_list_is_relayed_without_decoding_it(asking: Asking) -> None:
+    ca = authority()
+    data = b"[" + b"{}," * 1_000_000 + b"{}]"
+    async with peer(asking, certificate(ca, PEER), ca) as there:
+        there.answer = http_answer(b'{"code":"lock-lost","data":%s}' % data)
+        response = await asking.peers.request(PEER, "GET", "/x", is_relayed=True)
+    assert (response.code, bytes(response.data)) == ("lock-lost", data)
+
+
+async def test_a_relayed_response_with_too_many_fields_is_refused(asking: Asking) -> None:
+    ca = authority()
+    async with peer(asking, certificate(ca, PEER), ca) as there:
+        there.answer = http_answer(b'{%s"data":[]}' % (b'"a":0,' * 1_000_000))
+        with pytest.raises(Unavailable, match="beside its data"):
+            await asking.peers.request(PEER, "GET", "/x", largest=MAX_LIST_RESPONSE_BYTES, is_relayed=True)
+
+
 async def test_a_request_has_a_timeout(asking: Asking) -> None:
     ca = authority()
     async with peer(asking, certificate(ca, PEER), ca) as there:

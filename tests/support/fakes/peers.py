@@ -51,6 +51,7 @@ class MemoryPeers:
         timeout: float = 10.0,
         headers: Mapping[str, str] | None = None,
         largest: int = MAX_RESPONSE_BYTES,
+        is_relayed: bool = False,
     ) -> PeerResponse:
         """Ask one head; what is sent and what comes back goes through JSON."""
         self.asked.append(Asked(uid, method, path, _through_json(body), dict(headers or {})))
