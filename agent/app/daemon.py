@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import signal
 import socket
@@ -23,6 +22,7 @@ from agent.app.build import AgentComponents, build_agent, build_runtime
 from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
+from agent.base.heap import trim_heap
 from agent.base.loops import BackgroundTasks, Loops
 from agent.base.threads import Threads, finish_work
 from agent.base.versions import list_unsupported
@@ -232,8 +232,7 @@ async def _run_watchdog(loops: Loops) -> None:
 
 async def _trim_heap(loops: Loops) -> None:
     """Return free memory to the kernel. Otherwise glibc keeps most of it, for example after a flood of connections."""
-    malloc_trim, pad = ctypes.CDLL(None).malloc_trim, ctypes.c_size_t(0)
-    trim = partial(asyncio.to_thread, malloc_trim, pad)
+    trim = partial(asyncio.to_thread, trim_heap)
     await loops.run_unwatched("heap", TRIM_INTERVAL, trim, delay=TRIM_INTERVAL)
 
 

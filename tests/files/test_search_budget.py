@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import mmap
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -83,6 +85,13 @@ def test_memory_is_charged_to_the_path_that_takes_it():
     assert caught.value.path == "big"
 
 
+def test_retries_stay_below_the_limit_of_the_unit_even_if_no_memory_comes_back():
+    resident = 0
+    for _ in range(20):
+        resident = Limits().choose_max_peak(resident)
+    assert resident < 1536 * 2**20
+
+
 async def test_a_small_store_is_searched_although_the_process_is_large():
     setup = make_site("text", *(f"{number}.iso" for number in range(2000)))
     setup.all_references.guard.limits = Limits(memory=0)
@@ -104,6 +113,15 @@ async def test_the_thread_of_a_cancelled_search_ends():
     await asyncio.to_thread(started.wait)
     search.cancel()
     assert await asyncio.to_thread(ended.wait, 30)
+
+
+def test_the_thread_of_a_cancelled_status_finishes_only_its_text():
+    with suppress(asyncio.CancelledError), limited(Limits()):
+        thread = contextvars.copy_context()
+        raise asyncio.CancelledError
+    thread.run(checkpoint)
+    with pytest.raises(BudgetExceeded):
+        thread.run(checkpoint, "next.ks")
 
 
 @pytest.mark.parametrize(

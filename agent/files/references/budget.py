@@ -6,6 +6,7 @@ Like a sampling profiler, the budget charges what was spent since the last sampl
 
 from __future__ import annotations
 
+import asyncio
 import math
 import mmap
 import threading
@@ -24,7 +25,9 @@ MAX_PROCESSOR_TIME = 240.0
 MAX_MEMORY = 900 * 2**20
 """Bytes of the whole process, since `MemoryMax` counts those."""
 _MIN_GROWTH = 64 * 2**20
-"""Bytes that a search may always add. A small store is not to blame for a flood of connections."""
+"""Bytes that a search may add beyond that. A small store is not to blame for a flood of connections."""
+_CEILING = 1200 * 2**20
+"""Bytes of the process beyond which no search adds any. Otherwise retries could add up to `MemoryMax`."""
 _SAMPLE_INTERVAL = 0.01
 _DOMINANT_SHARE = 0.8
 """A subdirectory with this share of the cost is named in place of its parent."""
@@ -35,6 +38,14 @@ class Limits(NamedTuple):
 
     processor_time: float = MAX_PROCESSOR_TIME
     memory: int = MAX_MEMORY
+
+    def choose_max_peak(self, resident: int) -> int:
+        """Return the bytes to which a search may grow a process that has `resident` bytes at its start."""
+        return max(self.memory, resident, min(resident + _MIN_GROWTH, _CEILING))
+
+    def is_memory_tight(self) -> bool:
+        """Return whether a search that starts now could take the process beyond `memory`."""
+        return self.choose_max_peak(_read_resident_bytes()) > self.memory
 
 
 class BudgetExceeded(Exception):
@@ -52,11 +63,13 @@ class Budget:
     def __init__(self, limits: Limits) -> None:
         self.path = ""
         self.sampled_at = time.monotonic()
+        self.is_abandoned = False
+        """The caller is gone. A thread finishes its text, so that the cache has it, and starts no other path."""
         self._limits = limits
         self._thread_times: dict[int, float] = {}
         self._seconds = 0.0
         self._peak = _read_resident_bytes()
-        self._max_peak = max(limits.memory, self._peak + _MIN_GROWTH)
+        self._max_peak = limits.choose_max_peak(self._peak)
         self._seconds_by_path = defaultdict[str, float](float)
         self._bytes_by_path = defaultdict[str, float](float)
 
@@ -100,6 +113,9 @@ def limited(limits: Limits) -> Iterator[Budget]:
     before = _BUDGET.set(budget)
     try:
         yield budget
+    except asyncio.CancelledError:
+        budget.is_abandoned = True
+        raise
     finally:
         _BUDGET.reset(before)
 
@@ -114,6 +130,8 @@ def checkpoint(path: str | None = None) -> None:
     if time.monotonic() - budget.sampled_at >= _SAMPLE_INTERVAL:
         budget.sample()
     if path is not None:
+        if budget.is_abandoned:
+            raise BudgetExceeded("the time of its caller", path)
         budget.path = path
 
 

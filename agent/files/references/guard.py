@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 from agent.base.advice import Message, ctl, systemctl
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
+from agent.base.heap import trim_heap
 from agent.config import FilesConfig, LiveConfig
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import escape_non_utf8
@@ -53,6 +54,8 @@ class SearchGuard:
             last = self._failure
             if last and last.settings == settings and self._clock.monotonic() < last.until:
                 raise Unavailable(last.reason, code=REFERENCES_UNKNOWN)
+            if self.limits.is_memory_tight():  # What an earlier search has left must not count as the agent's own.
+                await asyncio.to_thread(_free_memory)
             try:
                 with limited(self.limits) as budget:
                     try:
@@ -68,8 +71,13 @@ class SearchGuard:
                 backoff = min(2 * last.backoff, MAX_BACKOFF)
             self._failure = _Failure(reason, settings, backoff, self._clock.monotonic() + backoff)
             self._release()
-            await asyncio.to_thread(gc.collect)
+            await asyncio.to_thread(_free_memory)
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
+
+
+def _free_memory() -> None:
+    gc.collect()
+    trim_heap()
 
 
 def _explain(err: BudgetExceeded) -> Message:
