@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.base.loops import Pause
 from agent.copies.local.named_files import DEFAULT_PRIORITY, NamedFile, list_named_files
+from agent.records.file_references import normalize_path
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import RecordStore
 
@@ -44,6 +45,17 @@ class FileCatalog:
                 self._listed_generation = generation
                 self._listing_time = time.monotonic() - began
             return self._files
+
+    async def find_with_checksum(self, filename: str) -> NamedFile | None:
+        """Return a file if a record has a checksum for it. Raises Unavailable.
+
+        Each write invalidates the cache. The database's index of names spares the next one a listing for its new file.
+        """
+        is_cached = self._listed_generation == self._generation
+        if not is_cached and normalize_path(filename) not in await self._store.list_references():
+            return None
+        file = (await self.files()).get(filename)
+        return file if file and file.checksums else None
 
     def priority(self, filename: str) -> int:
         """Return the priority of a file at the last listing."""

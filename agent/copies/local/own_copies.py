@@ -58,6 +58,13 @@ class OwnCopies:
         objects = await self._references.objects(cached=cached)
         return await asyncio.to_thread(list_named_files, objects, files.root)
 
+    async def find_with_checksum(self, filename: str) -> NamedFile | None:
+        """Return a file if a record, or an object of the platform, has a checksum for it."""
+        if not self._live.config.files.platform_url:
+            return await self._catalog.find_with_checksum(filename)
+        file = (await self.named_files()).get(filename)
+        return file if file and file.checksums else None
+
     async def inspect(self, filenames: Collection[str] | None = None) -> dict[str, Copy]:
         """Return these copies, or those of all files that objects name. No file is read."""
         files = await self.named_files()
@@ -78,7 +85,8 @@ class OwnCopies:
 
     async def recorded_checksums(self, filename: str) -> frozenset[Checksum]:
         """Return the checksums that the agent's records have for a file, or else the last ones."""
-        return (await self._describe(filename)).checksums or await self.last_recorded(filename)
+        file = await self._catalog.find_with_checksum(filename)
+        return file.checksums if file else await self.last_recorded(filename)
 
     async def move_to_trash(self, copy: Copy) -> None:
         """Move a damaged copy to the trash. Raises Conflict, with the code `changed` if it is not the judged file."""

@@ -100,8 +100,10 @@ class RegistrationChecker:
         self, filename: str, given: Checksum | None, before: Record | None, field: str
     ) -> list[str]:
         """Return a warning if the file has, or had, another checksum in the records."""
-        file = (await self._copies.named_files()).get(filename)
-        if file is None or not file.checksums:
+        if given is None:
+            return []
+        file = await self._copies.find_with_checksum(filename)
+        if file is None:
             former = await self._copies.last_recorded(filename)
             differing = [checksum for checksum in former if _differ(given, checksum)]
             if given in former or not differing:
