@@ -29,6 +29,8 @@ FIRST_RETRY_DELAY = 5.0
 """Seconds after the first failure. The delay doubles with each failure, up to the interval of the loop."""
 REST_AFTER_BUG = 1.0
 """Seconds that `wake` does not shorten. Otherwise work that wakes itself before it fails would take a whole core."""
+REST_FACTOR = 9
+"""A loop with `max_rest` rests this many times as long as its last run took."""
 
 
 class Pause(NamedTuple):
@@ -60,6 +62,8 @@ class Loop(Struct):
     max_retry_delay: float = math.inf
     is_vital: bool = False
     """Its work is no job: the agent would give wrong answers without it, so a bug in it ends the process."""
+    max_rest: float = 0.0
+    """The most seconds after a run that `wake` does not shorten. All wake-ups in that time share the next run."""
 
     def record_run(self, now: float, error: AgentError | None = None) -> None:
         """Record the end of a run."""
@@ -95,12 +99,14 @@ class Loops:
         may_wait: bool = False,
         max_retry_delay: float = math.inf,
         is_vital: bool = False,
+        max_rest: float = 0.0,
     ) -> Loop:
         """Register a loop. It is overdue after three intervals, at least 30 s."""
         loop = Loop(name, interval, _default_stall_timeout(interval), time.monotonic())
         loop.may_wait = may_wait
         loop.max_retry_delay = max_retry_delay
         loop.is_vital = is_vital
+        loop.max_rest = max_rest
         self.all.append(loop)
         return loop
 
@@ -221,10 +227,10 @@ def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: flo
         longest = min(longest, FIRST_RETRY_DELAY)
     elif error is not None:
         longest = min(longest, loop.max_retry_delay)
-    rest = 0.0
+    rest = min(loop.max_rest, REST_FACTOR * took)
     if isinstance(error, JobFailed):
         longest = min(longest, FAILURE_MEMORY / 2)
-        rest = min(longest, REST_AFTER_BUG)
+        rest = max(rest, min(longest, REST_AFTER_BUG))
     seconds = retry_delay(longest, failures) * random.uniform(0.9, 1.1)
     return Pause(max(0.0, seconds - took - rest), rest)
 

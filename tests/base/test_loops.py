@@ -234,3 +234,25 @@ def test_work_that_meets_a_pause_of_the_writes_is_no_warning() -> None:
     with log_lines() as lines, asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(run())
     assert [line["reason"] for line in lines if line["log_level"] == "warning"] == ["the disk is full"]
+
+
+@pytest.mark.parametrize(("took", "starts"), [(0.25, [0, 2.5, 5]), (2, [0, 7, 14])])
+def test_wake_ups_during_a_rest_share_the_next_run(took: float, starts: list[float]) -> None:
+    async def run() -> list[float]:
+        now = asyncio.get_running_loop().time
+        loops = Loops(DISKS)
+        wake = asyncio.Event()
+        runs = asyncio.Queue[float]()
+
+        async def work() -> None:
+            runs.put_nowait(now())
+            wake.set()
+            await asyncio.sleep(took)  # In virtual time.
+
+        task = asyncio.create_task(loops.run_periodically(loops.add("trash", 600, max_rest=5), work, wake=wake))
+        times = [await runs.get() for _ in starts]
+        task.cancel()
+        return [time - times[0] for time in times]
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        assert runner.run(run()) == pytest.approx(starts)
