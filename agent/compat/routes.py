@@ -80,7 +80,8 @@ def _with_pages_of_names(route: Route) -> Route:
         after, limit = request.query_param("after").split("/"), request.query_param("limit", str(_MAX_PAGE))
         if not (limit.isascii() and limit.isdigit() and len(limit) < 10 and 1 <= int(limit) <= _MAX_PAGE):
             raise InvalidValue(f"?limit={limit[:20]} must be a number from 1 to {_MAX_PAGE}")
-        paths = sorted({tuple(use.filename.split("/")) for use in (await route.handler(request)).data})
+        uses = (await route.handler(request)).data
+        paths = await asyncio.to_thread(lambda: sorted({tuple(use.filename.split("/")) for use in uses}))
         names = ["/".join(path) for path in paths if path > tuple(after)][: int(limit)]
         return Result(names, meta=PageMeta(files=len(names)))
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from agent.base.formatting import rfc3339
 from agent.database.wire import CleanAction, CleanKind
+from agent.files.batches import sort_in_batches
 from agent.files.file_store import Leftover
 from agent.records.backup_directory import backup_name, select_surplus
 from agent.records.record import Kind, Record
@@ -50,7 +51,8 @@ def plan_actions(state: PlanInput) -> list[CleanAction]:
 
 def digest(actions: Sequence[CleanAction]) -> str:
     """Return the plan's id. It depends on the actions, not on their sizes and reasons."""
-    lines = sorted(msgspec.json.encode((action.action, action.kind, action.target)) for action in actions)
+    encoded = (msgspec.json.encode((action.action, action.kind, action.target)) for action in actions)
+    lines = sort_in_batches(encoded, bytes)
     return hashlib.sha256(b"\n".join(lines)).hexdigest()[:32]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
@@ -101,10 +102,11 @@ class DatabaseCleaner:
             engine=self._store.backend,
             backups_kept=self._live.config.database.backups,
         )
-        actions = plan_actions(state)
+        actions = await asyncio.to_thread(plan_actions, state)
         freed = sum(action.bytes or 0 for action in actions)
         totals = {"actions": len(actions), "bytes": freed, "findings": len(findings)}
-        return CleanPlan(digest(actions), actions, findings[:MAX_FINDINGS], totals, store_error or UNSET)
+        plan = await asyncio.to_thread(digest, actions)
+        return CleanPlan(plan, actions, findings[:MAX_FINDINGS], totals, store_error or UNSET)
 
     async def clean(self, expected: str | None = None) -> CleanResult:
         """Perform the plan. With `expected`, only if that is still the plan's digest.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+import heapq
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 from math import ceil
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -13,6 +14,7 @@ BATCH_SIZE = 1000
 """Files that the store's thread handles in one call. Other calls wait for the thread meanwhile."""
 MAX_ROUNDS = 4
 """Rounds of one removal or deletion. Each searches the whole store, so with more the time would be quadratic."""
+_SORT_BATCH_SIZE = 20_000
 
 
 def batches(items: Iterable[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
@@ -25,3 +27,8 @@ def batches(items: Iterable[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
 def split_into_rounds(items: Collection[T], size: int = BATCH_SIZE) -> Iterator[list[T]]:
     """Split items into lists that share a check of the references. They exceed `size` rather than MAX_ROUNDS."""
     return batches(items, max(size, ceil(len(items) / MAX_ROUNDS)))
+
+
+def sort_in_batches(items: Iterable[T], key: Callable[[T], Any]) -> list[T]:
+    """Sort in a thread without stalling the event loop. One call of `sorted` holds the GIL until it ends."""
+    return list(heapq.merge(*(sorted(batch, key=key) for batch in batches(items, _SORT_BATCH_SIZE)), key=key))

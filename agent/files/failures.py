@@ -54,7 +54,9 @@ class FileFailures:
 
     async def list_lasting(self, trash: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the reasons by filename, given the present `trash`. Raises Unavailable."""
-        lasting = {file.filename: self._in_trash[file] for file in trash if file in self._in_trash}
+        inodes = {file.inode for file in self._in_trash}  # To hash each file of a large trash would stall the loop.
+        suspects = (file for file in trash if file.inode in inodes)
+        lasting = {file.filename: self._in_trash[file] for file in suspects if file in self._in_trash}
         if known := self._in_store:
             for file in await self._store.stat_files(sorted(known)):
                 if file == known[file.filename].file:

@@ -1,4 +1,7 @@
-"""What is known about one file of the store."""
+"""What is known about one file of the store.
+
+The structs that exist for each of very many files have `gc=False`, because a garbage collection stalls all threads.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ class Obstacle(Struct, frozen=True):
         return str(self.text)
 
 
-class FileStat(Struct, frozen=True):
+class FileStat(Struct, frozen=True, gc=False):
     """The status of one file of the store. Times are nanoseconds by the file system's clock."""
 
     filename: str
@@ -61,7 +64,7 @@ class FileStat(Struct, frozen=True):
     """Why the agent cannot move the file out of its directory."""
 
 
-class FileInspection(Struct, frozen=True):
+class FileInspection(Struct, frozen=True, gc=False):
     """The result of opening a file. `obstacle` is why it counts as in use, or None."""
 
     obstacle: Obstacle | None
@@ -90,7 +93,7 @@ class SlotAccess(Enum):
     """It may not, and another user owns the directory."""
 
 
-class TrashedFile(Struct, frozen=True):
+class TrashedFile(Struct, frozen=True, gc=False):
     """A file in the trash. `deleted_at` is nanoseconds by the file system's clock."""
 
     filename: str

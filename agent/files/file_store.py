@@ -157,6 +157,10 @@ class FileStore(Protocol):
         """
         ...
 
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """As `symlink_targets`, for those of these paths that are links or lead through one."""
+        ...
+
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
         """Return the status of the files that exist, in the same order."""
         ...

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 
@@ -12,6 +13,7 @@ from agent.base.errors import FieldError, InvalidValue
 from agent.base.progress import Progress
 from agent.base.wire import QUESTION_HEADER, Changed
 from agent.config import LiveConfig
+from agent.files.batches import sort_in_batches
 from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
@@ -31,13 +33,12 @@ from agent.files.wire import (
     REMOVE_UNUSED,
     RESTORE_FILES,
     SEARCH_PROGRESS,
-    FileReferrer,
     KeptFile,
     StoredFile,
     Totals,
     TrashEntry,
 )
-from agent.web.plans import plan_meta
+from agent.web.plans import allow_plan_of_files, plan_meta
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import SCOPE, Route, RouteAccess
 
@@ -49,12 +50,13 @@ async def list_unused(request: RequestContext, files: FileService) -> Result[lis
     """List the files that no object refers to and no process uses."""
     with _question_of(request):
         scan = await files.find_unused(ask=True)
-    return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
+    return await asyncio.to_thread(lambda: Result([file.stored_file for file in scan.unused], meta=scan.meta))
 
 
 @Route(REMOVE_UNUSED, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force"), parameters=(SCOPE,))
 async def remove_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
+    allow_plan_of_files(request)
     return await _remove(request, files, None)
 
 
@@ -63,12 +65,13 @@ async def remove_named(
     request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
 ) -> Result[list[StoredFile]]:
     """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps."""
+    allow_plan_of_files(request)
     body = await request.body_as(REMOVE_FILES.body)
     if body.plan is not UNSET:
         if body.filenames is not UNSET:
             raise invalid_field("plan", "cannot be sent together with filenames")
         modified = {file.filename: file.modified for file in body.plan}
-        request.audit_fields["filename"] = sorted(modified)
+        request.audit_fields["filename"] = await asyncio.to_thread(sort_in_batches, modified, str)
         return await _remove(request, files, modified.keys(), modified)
     if body.filenames is UNSET:
         fault = FieldError("filenames", "is required")
@@ -98,8 +101,9 @@ async def _remove(
     overrule = filenames is not None and request.flag("overrule")
     with _question_of(request):
         removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
-    request.audit_fields |= {"files": len(removal.removed), "bytes": removal.meta["bytes"]}
-    return Result(removal.removed, meta={**removal.meta, **(plan_meta(request) if dry_run else {})})
+    meta = await asyncio.to_thread(lambda: removal.meta)
+    request.audit_fields |= {"files": len(removal.removed), "bytes": meta["bytes"]}
+    return Result(removal.removed, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
 @Route(SEARCH_PROGRESS, RouteAccess.KNOWN_HEAD)
@@ -109,11 +113,11 @@ async def show_progress(request: RequestContext, files: FileService) -> Result[P
 
 
 @Route(LIST_REFERENCES, RouteAccess.KNOWN_HEAD, parameters=("filename",))
-async def list_references(
-    request: RequestContext, disks: Disks, references: References, live: LiveConfig
-) -> Result[list[FileReferrer]]:
+async def list_references(request: RequestContext, disks: Disks, references: References, live: LiveConfig) -> Result:
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
     (filename,) = await _names_in_store(disks, live, [request.query_param("filename")])
+    if not filename:
+        return Result(await references.iter_all_uses())
     return Result(await references.uses(filename))
 
 
@@ -136,10 +140,11 @@ async def accept_empty(request: RequestContext, platform: PlatformObjects, live:
 
 
 @Route(LIST_TRASH, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
-async def list_trash(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
+async def list_trash(request: RequestContext, files: FileService) -> Result:
     """List the files in the trash, the oldest first."""
+    allow_plan_of_files(request)
     trash = await files.trash.list_files()
-    return Result([_trash_entry(file) for file in trash], meta={**_totals(trash), **plan_meta(request)})
+    return Result(map(_trash_entry, trash), meta={**_totals(trash), **plan_meta(request)})
 
 
 @Route(RESTORE_FILES, RouteAccess.KNOWN_HEAD, extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]})
@@ -164,6 +169,7 @@ async def empty_trash(request: RequestContext, files: FileService) -> Result[lis
 @Route(EMPTY_TRASH_PLANNED, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]})
 async def delete_planned(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """Delete only those files in the trash that a plan names."""
+    allow_plan_of_files(request)
     body = await request.body_as(EMPTY_TRASH_PLANNED.body)
     return await _empty(request, files, {(file.filename, file.slot) for file in body.plan})
 
@@ -175,7 +181,7 @@ async def _empty(request: RequestContext, files: FileService, plan: Collection[t
 
 
 def _trash_result(files: Sequence[TrashedFile], kept: Sequence[KeptFile], **more: object) -> Result:
-    return Result([_trash_entry(file) for file in files], meta=_totals(files), extra_fields={"kept": kept, **more})
+    return Result(map(_trash_entry, files), meta=_totals(files), extra_fields={"kept": kept, **more})
 
 
 def _trash_entry(file: TrashedFile) -> TrashEntry:

@@ -14,7 +14,7 @@ from agent.copies.holders import inventory
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
-from agent.files.references import budget, walk
+from agent.files.references import budget, links, walk
 from agent.files.references.match import scope
 from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES
 from agent.files.references.texts import reader as text_reader
@@ -28,7 +28,7 @@ from agent.images.prune.pruned_records import MAX_PRUNES
 from agent.images.validation.file_fields import MAX_FILENAME_BYTES
 from agent.log.facts import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
-from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, MAX_RELAYED_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
 from agent.services import routes as services
@@ -46,6 +46,7 @@ from agent.web import (
     request_context,
     transfers,
 )
+from agent.web.plans import PLAN_OF_FILES_FACTOR
 from agent.web.token_claims import MAX_TOKEN_BYTES
 from tests.support.documents import ROOT
 
@@ -63,6 +64,8 @@ def longest(duration):
 
 LIMITS = {
     "body of a request": Config().api.max_body,
+    "body with files to remove or delete, on the Unix socket": PLAN_OF_FILES_FACTOR,
+    "response of another head, with `--head`, `--all-heads` or `scope=cluster`": MAX_RELAYED_BYTES,
     "backup in the body of a request": MAX_LIST_RESPONSE_BYTES,
     "concurrent bodies from clients with tokens": request_context.MAX_CONCURRENT_BODY_BYTES,
     "header of a request": connections.MAX_BYTES_AHEAD,
@@ -123,6 +126,7 @@ LIMITS = {
     "different words of a field, and four more for each of its characters": scanner.MAX_FIELD_WORDS,
     "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
     "paths that `status` follows from the boot configurations": unscanned.MAX_UNSCANNED_PATHS,
+    "symbolic links that `status` resolves": links.MAX_FOLLOWED_LINKS,
     "files in a directory tree whose texts are all read": scope.MAX_SMALL_TREE,
     "all text files reached only through small trees, each of up to 1 MiB": (
         text_reader.MAX_SMALL_TREES_SIZE,

@@ -111,6 +111,7 @@ async def test_symbolic_links_are_resolved_inside_the_store(root: Path, files: L
     (root / "loop").symlink_to("loop")
     await files.scan(set())
     assert await files.symlink_targets() == {"latest": "v5", "folder/.next": "v5", "current": "folder/v6"}
+    assert await files.resolve_paths(["latest", "v5", "/latest", "../latest", "\0"]) == {"latest": "v5"}
 
 
 async def test_a_sparse_file_has_the_size_that_the_disk_gets_back(root: Path, files: LocalFileStore) -> None:

@@ -51,8 +51,10 @@ class SpareFinder:
         """Return those of these names in the trash that may have the bytes of a file without a whole copy here."""
         names = set(filenames)
         by_digits: defaultdict[str | None, set[str]] = defaultdict(set)
-        for name in names:
-            by_digits[digits_in_name(name)].add(name)
+
+        def index_names() -> None:
+            for name in names:
+                by_digits[digits_in_name(name)].add(name)
 
         def spares_of(file: NamedFile) -> set[str]:
             """Return the file's own name, and the uploads whose name has one of its checksums."""
@@ -61,6 +63,7 @@ class SpareFinder:
                 spares.update(by_digits.get(checksum.digits[:DIGITS], ()))
             return spares
 
+        await asyncio.to_thread(index_names)
         files = (await self._catalog.files()).values()
         files_with_spares = await asyncio.to_thread(lambda: list(filter(spares_of, files)))
         copies = await self._checker.inspect(files_with_spares)
@@ -91,9 +94,12 @@ class SpareFinder:
             return {}
         duplicates = await self._checker.list_files_with(file.checksum)
         locations = [_SpareLocation(name, None) for name in duplicates if name != filename]
-        for trashed in reversed(await self._store.list_trash()):
-            if trashed.filename == filename or is_uploaded(trashed.filename, str(file.checksum)):
-                locations.append(_SpareLocation(trashed.filename, trashed.slot))
+        in_trash = (
+            _SpareLocation(trashed.filename, trashed.slot)
+            for trashed in reversed(await self._store.list_trash())
+            if trashed.filename == filename or is_uploaded(trashed.filename, str(file.checksum))
+        )
+        locations += await asyncio.to_thread(list, in_trash)
         spares = {}
         for location in locations:
             with suppress(NotFound, Unavailable):

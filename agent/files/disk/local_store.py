@@ -6,8 +6,9 @@ import asyncio
 import errno
 import os
 import time
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,6 +21,7 @@ from agent.base.errors import Unavailable
 from agent.base.mounts import NotMountedError, require_mounted
 from agent.base.threads import Threads
 from agent.files import file_log
+from agent.files.batches import batches
 from agent.files.disk.leases import (
     CHANGED,
     IN_USE,
@@ -33,7 +35,7 @@ from agent.files.disk.leases import (
 from agent.files.disk.overlays import find_overlays
 from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
 from agent.files.disk.scanner import StoreScanner
-from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
+from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_below_root
 from agent.files.disk.symlinks import resolve_symlinks
 from agent.files.disk.syscalls import BTRFS, shared_bytes, shared_extents, sync_filesystem
 from agent.files.disk.text_reader import read_text
@@ -139,8 +141,11 @@ class LocalFileStore:
 
     async def symlink_targets(self, on_error: OnIOError = ignore_io_error) -> dict[str, str]:
         """Resolve the symbolic links of the last scan."""
-        links = self._symlinks
-        return await self._with_root(lambda store: resolve_symlinks(store, links, on_error)) if links else {}
+        return await self._resolve(self._symlinks, on_error)
+
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """Resolve some paths, unless the last scan has found no link."""
+        return await self._resolve(filter(is_below_root, paths), ignore_io_error) if self._symlinks else {}
 
     async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """Return the paths that exist, or that the agent may not check."""
@@ -221,6 +226,12 @@ class LocalFileStore:
     async def reset_trash_age(self, files: Sequence[TrashedFile]) -> None:
         """Set the removal time of each file to now."""
         await self._for_each_trashed(files, TrashDirectory.change_slot)
+
+    async def _resolve(self, paths: Iterable[str], on_error: OnIOError) -> dict[str, str]:
+        targets: dict[str, str] = {}
+        for batch in batches(paths):
+            targets |= await self._with_root(partial(resolve_symlinks, links=batch, on_error=on_error))
+        return targets
 
     async def _for_each_trashed(
         self, files: Sequence[TrashedFile], act: Callable[[TrashDirectory, str, str], None]

@@ -165,12 +165,13 @@ def _open_root(root: Path) -> int:
 
 def check_path(filename: str) -> str:
     """Return the path if it stays below the root. Raises FileNotFoundError for any other path."""
-    if not _is_below_root(filename):
+    if not is_below_root(filename):
         raise FileNotFoundError(errno.ENOENT, "no path below the root")
     return filename
 
 
-def _is_below_root(path: str) -> bool:
+def is_below_root(path: str) -> bool:
+    """Return whether a file of the store can have this path."""
     enclosed = f"/{path}/"
     if "//" in enclosed or ("/." in enclosed and ("/./" in enclosed or "/../" in enclosed)):
         return False

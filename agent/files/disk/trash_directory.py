@@ -12,16 +12,20 @@ from __future__ import annotations
 import errno
 import os
 import re
+import sys
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cached_property
+from operator import attrgetter
+
+from msgspec.structs import replace
 
 from agent.base.advice import Command, Message, command
 from agent.files import file_log
+from agent.files.batches import sort_in_batches
 from agent.files.disk.renames import move_in_one_step, move_own_file
-from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
+from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, is_below_root
 from agent.files.disk.syscalls import shared_bytes
 from agent.files.file_entries import SlotAccess, TrashedFile
 from agent.files.paths import quoted_path
@@ -67,11 +71,12 @@ def original_path(path: str) -> str | None:
     slot, *directories, name = path.split("/")
     if _DELETED_ON_NFS.fullmatch(name):
         return None
-    escaped = "".join((*(directory.removesuffix(_CONTINUATION_SUFFIX) for directory in directories), name))
-    filename = os.fsdecode(os.fsencode(escaped)).replace("%2F", "/").replace("%25", "%")
-    with suppress(FileNotFoundError):
-        return filename if path_in_trash(slot, check_path(filename)) == path else None
-    return None
+    escaped = name
+    if directories:  # A part may end within a character.
+        start = "".join(directory.removesuffix(_CONTINUATION_SUFFIX) for directory in directories)
+        escaped = os.fsdecode(os.fsencode(start + name))
+    filename = escaped.replace("%2F", "/").replace("%25", "%")
+    return filename if is_below_root(filename) and path_in_trash(slot, filename) == path else None
 
 
 def chown_command(trash: str) -> Command:
@@ -182,16 +187,21 @@ class TrashDirectory(OpenDirectory):
 
     def list_files(self) -> list[TrashedFile]:
         """List the removed files, the oldest first."""
-        found = sorted(self._scan_files())
-        names = Counter(status.st_ino for _, _, status, _, _ in found)
         files = []
-        for path, filename, status, directory_mtime, access in found:
-            # Space is free only when all names are gone. The first name in the list has the whole size.
-            has_all_names = names.pop(status.st_ino, 0) == status.st_nlink
-            size = self._reclaimable_size(path, status) if has_all_names else 0
+        linked: dict[tuple[int, int], list[TrashedFile]] = {}
+        for path, filename, status, directory_mtime, access in self._scan_files():
+            slot = sys.intern(path.partition("/")[0])
             deleted_at = min(status.st_ctime_ns, directory_mtime)
-            files.append(TrashedFile(filename, path.partition("/")[0], size, deleted_at, status.st_ino, access))
-        return sorted(files, key=lambda file: (file.deleted_at, file.filename, file.slot))
+            file = TrashedFile(filename, slot, self._reclaimable_size(path, status), deleted_at, status.st_ino, access)
+            if status.st_nlink == 1:
+                files.append(file)
+            else:
+                linked.setdefault((status.st_ino, status.st_nlink), []).append(file)
+        for (_, link_count), names in linked.items():
+            # Space is free only when all names are gone. The first name has the whole size.
+            first = min(names, key=attrgetter("slot", "filename")) if len(names) == link_count else None
+            files += [file if file is first else replace(file, size=0) for file in names]
+        return sort_in_batches(files, attrgetter("deleted_at", "filename", "slot"))
 
     def _scan_files(self) -> Iterator[tuple[str, str, os.stat_result, int, SlotAccess]]:
         """Yield each removed file: its place, its former path, its status, and its directory's mtime and access."""

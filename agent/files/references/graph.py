@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cache, cached_property
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from agent.base.advice import Text
+from agent.files.batches import sort_in_batches
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.edge import Edge, Match, Strength
@@ -195,14 +199,8 @@ class Graph:
 
     def list_chains(self, source: Source) -> list[FileReferrer]:
         """Return the roots that lead to a text, with the text files on the shortest way from each."""
-        through = (escape_non_utf8(source.path),) if source.path else ()
-        if source in self.roots:
-            return [replace(self.roots[source], through=through)]
-        if (mark := self.marks.texts.get(source)) is None:
-            return []
-        named_by = self._roots_by_path.get(source.path, ()) if mark.before is None else ()
-        chains = (chain for parent in named_by or [mark.source] for chain in self.list_chains(parent))
-        return [replace(chain, through=chain.through + through) for chain in chains]
+        roots, through = self._trace(source)
+        return [replace(self.roots[root], through=_list_own_path(root) + through) for root in roots]
 
     def list_referrers(self, paths: Sequence[str]) -> list[FileReferrer]:
         """Return a chain for each text that names a file by one of these paths, or a directory above it.
@@ -220,16 +218,28 @@ class Graph:
                 found += self._list_chains_to(named, source, is_certain=any(match.is_certain for match in matches))
         return found
 
-    def list_named_by_texts(self) -> Iterator[FileReferrer]:
-        """Yield a chain for each file that a text file names, sorted by file. A pattern is left out: it may fit all."""
-        is_certain: dict[tuple[str, Source], bool] = {}
-        for source in self.marks.texts:
-            for _, match in source.edges if source.path else ():
-                for path in () if match.is_pattern else match.paths:
-                    if path != source.path and path not in self.index.subdirectories:
-                        is_certain[path, source] = match.is_certain or is_certain.get((path, source), False)
-        for path, source in sorted(is_certain, key=lambda pair: (pair[0], pair[1].path)):
-            yield from self._list_chains_to(path, source, is_certain=is_certain[path, source])
+    def iter_named_by_texts(self) -> Iterator[FileReferrer]:
+        """Return a chain for each file that a text file names, sorted by file. A pattern is left out: it may fit all.
+
+        Under an alias, each of n texts may name n namesakes. The words share that set of paths, so this call is linear,
+        and the iterator makes the chains one by one.
+        """
+        by_targets: dict[frozenset[str], list[_Mention]] = {}
+        texts = sorted((source for source in self.marks.texts if source.path), key=lambda source: source.path)
+        for position, source in enumerate(texts):
+            roots, through = self._trace(source)
+            for _, match in source.edges:
+                if not match.is_pattern:
+                    is_guess = not match.is_certain or self._is_guessed(source)
+                    mention = _Mention(position, is_guess, source.path, roots, through)
+                    by_targets.setdefault(match.paths, []).append(mention)
+        by_path: dict[str, list[list[_Mention]]] = {}
+        for targets, mentions in by_targets.items():
+            for path in targets:
+                if path not in self.index.subdirectories:
+                    by_path.setdefault(path, []).append(mentions)
+        starts = {root: replace(referrer, through=_list_own_path(root)) for root, referrer in self.roots.items()}
+        return _iter_chains(sort_in_batches(by_path.items(), itemgetter(0)), starts)
 
     def list_unsearched(self) -> list[str]:
         """Return the trees, each with a final slash, and the files that were not fully searched for references."""
@@ -246,9 +256,24 @@ class Graph:
 
     def _list_chains_to(self, path: str, source: Source, *, is_certain: bool) -> list[FileReferrer]:
         """Return the chains through a text to a path. `is_certain` is about the last edge alone."""
-        mark = self.marks.texts[source]
-        is_guess = not is_certain or source.is_guess or bool(mark and mark.cause)
+        is_guess = not is_certain or self._is_guessed(source)
         return [replace(chain, filename=escape_non_utf8(path), guess=is_guess) for chain in self.list_chains(source)]
+
+    def _is_guessed(self, source: Source) -> bool:
+        mark = self.marks.texts[source]
+        return source.is_guess or bool(mark and mark.cause)
+
+    def _trace(self, source: Source) -> tuple[Collection[Source], tuple[str, ...]]:
+        """Return the roots that lead to a text, and the text files after them on the shortest way."""
+        through: tuple[str, ...] = ()
+        while source not in self.roots:
+            if (mark := self.marks.texts.get(source)) is None:
+                return (), ()
+            through = _list_own_path(source) + through
+            if mark.before is None and source.path in self._roots_by_path:
+                return self._roots_by_path[source.path], through
+            source = mark.source
+        return (source,), through
 
     @cached_property
     def _roots_by_path(self) -> dict[str, dict[Source, None]]:
@@ -259,3 +284,34 @@ class Graph:
                 if path in self.texts and path != root.path:
                     by_path.setdefault(path, {})[root] = None
         return by_path
+
+
+class _Mention(NamedTuple):
+    """A word of the text file at `path`, and the way to that file. `position` sorts the texts."""
+
+    position: int
+    is_guess: bool
+    path: str
+    roots: Collection[Source]
+    through: tuple[str, ...]
+
+
+def _list_own_path(source: Source) -> tuple[str, ...]:
+    return (escape_non_utf8(source.path),) if source.path else ()
+
+
+def _iter_chains(
+    files: Iterable[tuple[str, list[list[_Mention]]]], starts: Mapping[Source, FileReferrer]
+) -> Iterator[FileReferrer]:
+    """Not a method, so that a slow client does not keep the index of the store in memory."""
+    for path, groups in files:
+        filename = escape_non_utf8(path)
+        last_position = None
+        # Of the words of one text, a certain one comes first, and only the first counts.
+        for mention in sorted(itertools.chain(*groups), key=attrgetter("position", "is_guess")):
+            if mention.position == last_position or mention.path == path:
+                continue
+            last_position = mention.position
+            for root in mention.roots:
+                start = starts[root]
+                yield replace(start, filename=filename, through=start.through + mention.through, guess=mention.is_guess)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 
 from agent.base.advice import Text
 from agent.base.disks import Disks
@@ -24,9 +25,8 @@ from agent.files.references.budget import BudgetExceeded, limited
 from agent.files.references.graph import Graph
 from agent.files.references.graph_builder import GraphBuilder, Inputs
 from agent.files.references.guard import SearchGuard
-from agent.files.references.links import KnownLinks, LinkHistory
+from agent.files.references.links import MAX_FOLLOWED_LINKS, KnownLinks, LinkHistory, select_followed_links
 from agent.files.references.match.keep_patterns import KeepPatterns, compile_keep
-from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.roots.configured import Protection, ScanFilter, list_spellings, match_files
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.texts.memory import KnownText, TextMemory, TextsAnswer
@@ -71,6 +71,8 @@ class References:
         self._lock = asyncio.Lock()
         """For each change of the memory."""
         self._links = LinkHistory()
+        self._followed_links: Sequence[str] | None = None
+        """The links that `walk_booted` resolves, if the store has too many. None is all."""
         self.guard = SearchGuard(live, clock, self._builder.clear_cache)
         self.overruled_targets: Sequence[OverruledTarget] = ()
         """As of the last search."""
@@ -125,7 +127,10 @@ class References:
     async def walk_booted(self) -> tuple[Walk, Sequence[StoredObject]]:
         """Follow the paths in the boot configurations, without a scan. Also returns all objects."""
         objects = await self.objects(cached=True)
-        links = await self._read_links()
+        if self._followed_links is None:
+            links = await self._read_links()
+        else:
+            links = KnownLinks.of(await self._store.resolve_paths(self._followed_links))
         # Not through the guard: the status must not wait for a search, nor share its back-off.
         with suppress(BudgetExceeded), limited(self.guard.limits):
             return await self._builder.walk_booted(objects, links, self.list_hosts()), objects
@@ -135,7 +140,8 @@ class References:
         """Call this before files move to the trash. No guess will bring back those that are `overruled`."""
         async with self._lock:
             before = (await self._memory.load()).overruled
-            in_trash = {escape_non_utf8(file.filename) for file in await self._store.list_trash()} if before else set()
+            trash = await self._store.list_trash() if before else []
+            in_trash = await asyncio.to_thread(set, (escape_non_utf8(file.filename) for file in trash))
             await self._memory.save_overruled((before & in_trash).difference(filenames) | overruled)
 
     async def match_keep(self, filenames: Collection[str], graph: Graph | None = None) -> dict[str, Protection]:
@@ -148,7 +154,7 @@ class References:
         protected: dict[str, Protection] = {}
         for key, value in (("unsearched", settings.unsearched), ("keep", settings.keep)):
             if patterns := await self._keep_patterns(value):
-                links = (await self._read_links()).by_target
+                links = graph.index.links if graph else (await self._read_links()).by_target
                 protected |= await asyncio.to_thread(match_files, filenames, key, patterns, links, checksum_lists)
         return protected
 
@@ -161,13 +167,25 @@ class References:
         paths = (path for names in groups for name in names for path in list_spellings(name, links))
         return await asyncio.to_thread(patterns.unmatched, paths)
 
-    async def uses(self, filename: str = "") -> list[FileReferrer]:
-        """Return the roots that lead to this file, or without `filename` all that name a file.
+    async def iter_all_uses(self) -> Iterator[FileReferrer]:
+        """Return the roots that name a file. If the text files cannot be read, the fields are still an answer."""
+        objects = await self.objects()
+        fields = await asyncio.to_thread(list, iter_filename_fields(objects, self._live.config.files.root))
+        try:
+            graph = (await self.search()).graph
+        except Unavailable:
+            if not fields:
+                raise
+            return iter(fields)
+        return chain(fields, await asyncio.to_thread(graph.iter_named_by_texts))
+
+    async def uses(self, filename: str) -> list[FileReferrer]:
+        """Return the roots that lead to this file.
 
         If the text files cannot be read, the fields are still an answer: they show what needs those files.
         """
         objects = await self.objects()
-        paths = possible_paths(filename)[::-1] if filename else []
+        paths = possible_paths(filename)[::-1]
         failure = None
         try:
             graph = (await self.search(paths[:1] if not filename.startswith("/") else ())).graph
@@ -176,8 +194,6 @@ class References:
             graph = await self._builder.match_fields(objects, paths, (await self._read_links()).by_target)
 
         def find() -> list[FileReferrer]:
-            if not filename:
-                return [*iter_filename_fields(objects, self._live.config.files.root), *graph.list_named_by_texts()]
             places = [place for path in reversed(paths) for place in (path, *graph.index.follow_links(path))]
             places.sort(key=graph.index.has, reverse=True)
             return graph.list_referrers(
@@ -190,18 +206,11 @@ class References:
         return uses
 
     async def stat_targets(self, filenames: Iterable[str]) -> dict[str, FileStat]:
-        """Return the status of the files that these fields `filename` lead to, also through the last scan's links."""
-        targets, root = await self._store.symlink_targets(), f"{self._live.config.files.root}/"
-
-        def follow_links() -> dict[str, str]:
-            links: dict[str, list[str]] = {}
-            for link, target in targets.items():
-                links.setdefault(target, []).append(link)
-            index = StoreIndex((), links)
-            # Without former targets, a path leads to one place.
-            return {name: index.follow_links(name.removeprefix(root))[0] for name in filenames}
-
-        paths = await asyncio.to_thread(follow_links)
+        """Return the status of the files that these fields `filename` lead to, also through links."""
+        root = f"{self._live.config.files.root}/"
+        relative = {name: name.removeprefix(root) for name in filenames}
+        targets = await self._store.resolve_paths(list(relative.values()))
+        paths = {name: targets.get(path, path) for name, path in relative.items()}
         found = {one.filename: one for one in await self._store.stat_files(list(paths.values()))} if paths else {}
         return {name: found[path] for name, path in paths.items() if path in found}
 
@@ -302,6 +311,10 @@ class References:
         unsearched = await self._keep_patterns(self._live.config.files.unsearched)
         scan_filter = ScanFilter(unsearched)
         scan = await self._store.scan(indexed, scan_filter.select, scan_filter.refuse_unread)
+        if len(scan.symlinks) <= MAX_FOLLOWED_LINKS:
+            self._followed_links = None
+        elif self._followed_links is None:
+            self._followed_links = ()  # Until a graph shows which of them matter.
         inputs = Inputs(
             scan,
             scan_filter.incomplete,
@@ -320,6 +333,8 @@ class References:
         self.overruled_targets = await asyncio.to_thread(
             find_overruled_targets, built.graph, inputs.objects, inputs.hosts, state.overruled
         )
+        if self._followed_links is not None:
+            self._followed_links = await asyncio.to_thread(select_followed_links, inputs.links.current, built.graph)
         return ReferenceSearch(built.graph, scan, inputs.objects, built.fields, state.overruled, built.unread)
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns | None:
@@ -342,4 +357,5 @@ class References:
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
     async def _read_links(self, on_error: OnIOError = ignore_io_error) -> KnownLinks:
-        return self._links.update(await self._store.symlink_targets(on_error), self._clock.monotonic(), self.min_age)
+        targets = await self._store.symlink_targets(on_error)
+        return await asyncio.to_thread(self._links.update, targets, self._clock.monotonic(), self.min_age)

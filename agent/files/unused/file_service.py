@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import cast
 
 import structlog
@@ -25,7 +26,7 @@ from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.match.store_index import StoreIndex, iter_parents
 from agent.files.references.service import References
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
 from agent.files.unused.disk_space import DiskSpace
@@ -43,6 +44,8 @@ SCAN_INTERVAL = 600.0
 """Seconds between two scans. No signal says that a file is old enough or that a disk is full."""
 MAX_RETRY_DELAY = 60.0
 """Seconds between two attempts while the store or the platform fails."""
+MAX_TRASH_REST = 5.0
+"""Seconds for which changes of objects may be collected, before one search restores the files that they name."""
 FILES_PER_CHECK = 10 * BATCH_SIZE
 """Files that are removed between two checks of the references, or more in a large removal."""
 
@@ -92,7 +95,9 @@ class FileService:
         self._maintenance_lock = lock
         self._loops = loops
         self._scan_loop = loops.add(SCAN_JOB, SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
-        self._trash_loop = loops.add("trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
+        self._trash_loop = loops.add(
+            "trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY, max_rest=MAX_TRASH_REST
+        )
         self._scan_wakeup, self._trash_wakeup = asyncio.Event(), asyncio.Event()
         references.on_answer(self._trash_wakeup.set)  # A text on another head may name a file in the trash.
         self.first_scan = asyncio.Event()
@@ -244,6 +249,7 @@ class FileService:
         finally:
             self.first_scan.set()
         if await self._references.ask_other_heads():  # Not before: the doctor waits for the first scan.
+            del search  # Two results of a large store would exceed the budget.
             search = await self.finder.find()
         for callback in self._scan_callbacks:
             with suppress(Unavailable):  # The scan itself has succeeded.
@@ -265,7 +271,8 @@ class FileService:
         self, filenames: Collection[str] | None, modified: Mapping[str, str], *, overrule: bool
     ) -> SearchResult:
         """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
-        search = await self.finder.find(ask=True)
+        is_wanted = None if filenames is None else partial(_is_named, filenames)
+        search = await self.finder.find(ask=True, is_wanted=is_wanted)
         if filenames is not None:
             search = await self._select_named(search, filenames, modified, overrule=overrule)
         # Also in a dry run: the plan leaves these files out, so no later request names them.
@@ -285,28 +292,14 @@ class FileService:
         else:
             trial = await self.finder.try_overruling(search.references, sorted(causes))
             removable = (file.stat.filename for file in trial.unused)
-            search.kept += [_advise_overruling(describe_file(graph, name, causes[name])) for name in removable]
+            advised = (_advise_overruling(describe_file(graph, name, causes[name])) for name in removable)
+            search.kept += await asyncio.to_thread(list, advised)
             search.kept += [structs.replace(file, failed=UNSET) for file in trial.kept]  # The guess keeps them anyway.
-        unused, kept = [], [file for file in search.kept if file.filename in filenames]
-        for file in search.unused:
-            name, time = file.stored_file.filename, file.stored_file.modified
-            if modified.get(name, time) != time:
-                kept.append(KeptFile(name, "has changed since the plan was made"))
-            elif name in filenames:
-                unused.append(file)
-        others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
-        for name in sorted(others):
-            reason: Text = "is not in the store, or is not a regular file"
-            if name.startswith("/"):
-                reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
-            elif search.references.is_referenced(unescape_non_utf8(name)):
-                reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
-            kept.append(KeptFile.of(name, reason))
-        failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
+        named = await asyncio.to_thread(_restrict_to_named, search, filenames, modified)
         if overrule:
-            guessed = (file.stat.filename for file in unused if file.stat.filename in causes)
-            search.overruled = await asyncio.to_thread(describe_overruled, graph, guessed)
-        return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
+            guessed = (file.stat.filename for file in named.unused if file.stat.filename in causes)
+            named.overruled = await asyncio.to_thread(describe_overruled, graph, guessed)
+        return named
 
     async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:
         """Search the whole store again. Returns the names of those files that are needed now."""
@@ -320,7 +313,7 @@ class FileService:
     async def _remove(self, search: SearchResult, lock: RenewableLock) -> RemovalResult:
         removal = RemovalResult(search)
         guessed = await asyncio.to_thread(search.references.find_guesses, (one.stat.filename for one in search.unused))
-        filenames = {file.stored_file.filename for file in search.unused}
+        filenames = await asyncio.to_thread(set, (file.stored_file.filename for file in search.unused))
         await self._references.note_removal(filenames, set(map(escape_non_utf8, guessed)))
         try:
             for files in split_into_rounds(search.unused, FILES_PER_CHECK):
@@ -337,6 +330,35 @@ class FileService:
                 size = sum(file.size for file in removal.removed)
                 log.info("Unused files removed", files=len(removal.removed), bytes=size, kept=len(removal.kept))
         return removal
+
+
+def _restrict_to_named(search: SearchResult, filenames: Collection[str], modified: Mapping[str, str]) -> SearchResult:
+    """Return a result in which each of these files is unused, or kept with a reason."""
+    unused = []
+    kept = [file for file in search.kept if file.filename in filenames]
+    for file in search.unused:
+        name = file.stored_file.filename
+        time = file.stored_file.modified
+        if modified.get(name, time) != time:
+            kept.append(KeptFile(name, "has changed since the plan was made"))
+        elif name in filenames:
+            unused.append(file)
+    others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
+    for name in sorted(others):
+        reason: Text = "is not in the store, or is not a regular file"
+        if name.startswith("/"):
+            reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
+        elif search.references.is_referenced(unescape_non_utf8(name)):
+            reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
+        kept.append(KeptFile.of(name, reason))
+    failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
+    return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
+
+
+def _is_named(names: Collection[str], path: str) -> bool:
+    """Return whether a request names a file, or a directory above it."""
+    name = escape_non_utf8(path)
+    return name in names or any(parent in names for parent in iter_parents(name))
 
 
 def _expand_directories(index: StoreIndex, names: Collection[str]) -> set[str]:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 
 import structlog
+from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.advice import Text
@@ -19,7 +20,7 @@ from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
 from agent.files.failures import FailedRemoval, FileFailures
-from agent.files.file_entries import FileInspection, FileStat, format_timestamp
+from agent.files.file_entries import FileInspection, FileStat, TrashedFile, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
@@ -32,9 +33,11 @@ from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
 
 log = structlog.get_logger()
 
+IsWanted = Callable[[str], bool]
+"""Returns whether the caller asks about a file."""
 
-@dataclass(frozen=True, slots=True)
-class UnusedFile:
+
+class UnusedFile(Struct, frozen=True, gc=False):
     """An unused file. It is removed only if its `stat` is still the same."""
 
     stat: FileStat
@@ -64,6 +67,8 @@ class SearchResult:
     """Its parts that match no file."""
     guessed: GuessedFiles = field(default_factory=GuessedFiles)
     overruled: OverruledReferences = field(default_factory=OverruledReferences)
+    is_partial: bool = False
+    """Only some of the unreferenced files were examined."""
 
     def keep_file(self, file: FileStat, reason: Text, *, failed: bool = False) -> None:
         """Add a kept file. With `failed`, the reason is an error."""
@@ -132,11 +137,17 @@ class SearchTotals:
         """Count a successful search."""
         self.succeeded += 1
         self.seconds += search.duration
-        self.last_success, self.failure = search.started + search.duration, None
-        self.scanned, self.referenced = search.scanned, search.referenced
-        self.unused, self.unused_bytes = len(search.unused), sum(file.stored_file.size for file in search.unused)
-        self.kept, self.skipped = len(search.kept), search.skipped
+        self.failure = None
+        self.skipped = search.skipped
         self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
+        if search.is_partial:
+            return
+        self.last_success = search.started + search.duration
+        self.scanned = search.scanned
+        self.referenced = search.referenced
+        self.unused = len(search.unused)
+        self.unused_bytes = sum(file.stored_file.size for file in search.unused)
+        self.kept = len(search.kept)
 
 
 class UnusedFileFinder:
@@ -159,14 +170,17 @@ class UnusedFileFinder:
         """The progress of the current search, or None."""
         return self._progress if self._lock.locked() else None
 
-    async def find(self, *, ask: bool = False) -> SearchResult:
-        """Search the whole store, with `ask` after the other heads. Raises Unavailable if anything cannot be read."""
+    async def find(self, *, ask: bool = False, is_wanted: IsWanted | None = None) -> SearchResult:
+        """Search the whole store, with `ask` after the other heads. Raises Unavailable if anything cannot be read.
+
+        With `is_wanted`, the result may lack the other files. To open them takes far longer than the search.
+        """
         if ask:  # Before the lock, so that the requests that wait for a search share its failure.
             self._references.guard.end_backoff()
         async with self._lock:
             started = self._clock.monotonic()
             try:
-                result = await self._search(ask=ask)
+                result = await self._search(is_wanted, ask=ask)
             except Unavailable as err:
                 self.totals.failed += 1
                 self.totals.failure, self.totals.failure_code = err.message, err.code
@@ -174,9 +188,10 @@ class UnusedFileFinder:
             result.started = started
             result.duration = self._clock.monotonic() - started
             self.totals.add(result)
-            self._failures.retain_unused(
-                chain((file.stat for file in result.unused), (failure.file for failure in result.failed))
-            )
+            if not result.is_partial:
+                self._failures.retain_unused(
+                    chain((file.stat for file in result.unused), (failure.file for failure in result.failed))
+                )
             log.debug("File store scanned", unused=len(result.unused), scanned=result.scanned, took=result.duration)
             return result
 
@@ -186,12 +201,12 @@ class UnusedFileFinder:
         await self.classify(filenames, result)
         return result
 
-    async def _search(self, *, ask: bool) -> SearchResult:
+    async def _search(self, is_wanted: IsWanted | None, *, ask: bool) -> SearchResult:
         self._progress = Progress(0, 0, "scan the store")
         search = await self._references.search(ask=ask)
-        return await self._references.guard.run(partial(self._evaluate, search))
+        return await self._references.guard.run(partial(self._evaluate, search, is_wanted))
 
-    async def _evaluate(self, search: ReferenceSearch) -> SearchResult:
+    async def _evaluate(self, search: ReferenceSearch, is_wanted: IsWanted | None) -> SearchResult:
         unreferenced, guessed = await asyncio.to_thread(search.divide)
         result = SearchResult(search)
         result.scanned = search.scan.file_count
@@ -199,11 +214,21 @@ class UnusedFileFinder:
         result.skipped = [_describe_skipped(one, search) for one in search.scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)
-        await self.classify(unreferenced, result)
+        selected = await self._select(unreferenced, is_wanted) if is_wanted else unreferenced
+        result.is_partial = len(selected) < len(unreferenced)
+        await self.classify(selected, result)
         result.guessed = await describe_guessed(
             self._store, search.graph, guessed, partial(self._list_removable, search)
         )
         return result
+
+    async def _select(self, filenames: Sequence[str], is_wanted: IsWanted) -> Sequence[str]:
+        """Return the wanted files, or all if one has hard links: it is unused only if its other names are."""
+        wanted = await asyncio.to_thread(lambda: [name for name in filenames if is_wanted(name)])
+        for batch in batches(wanted):
+            if any(file.link_count > 1 for file in await self._store.stat_files(batch)):
+                return filenames
+        return wanted
 
     async def try_overruling(self, search: ReferenceSearch, filenames: Sequence[str]) -> SearchResult:
         """Return which of these files would be unused without the guesses that keep them, and why the others stay."""
@@ -248,34 +273,38 @@ class UnusedFileFinder:
                     result.keep_file(file, reason)
                 else:
                     candidates.append((file, inspection))
-        await self._classify_candidates(candidates, result)
-
-    async def _classify_candidates(
-        self, candidates: Sequence[tuple[FileStat, FileInspection]], result: SearchResult
-    ) -> None:
-        """Apply the rules that compare files. A file that cannot be moved is a failure only if no rule keeps it."""
         bases = [file.filename for file, inspection in candidates if inspection.kind in BACKING_KINDS]
         overlays = await self._store.find_overlays(bases)
-        names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
-        if any(file.link_count > 1 for file, _ in candidates):
-            names.update(file.inode for file in await self._store.list_trash())
-        blocked = Counter(file.inode for file, _ in candidates if file.obstacle and file.filename not in overlays)
-        counted = set[int]()
-        for file, inspection in candidates:
-            checkpoint(file.filename)
-            if reason := overlays.get(file.filename):
-                result.keep_file(file, reason)
-                continue
-            if file.obstacle:
-                is_unused = hard_link_reason(file, names[file.inode]) is None
-                result.keep_file(file, file.obstacle.text, failed=is_unused and file.obstacle.is_error)
-                continue
-            if reason := hard_link_reason(file, names[file.inode] - blocked[file.inode]):
-                result.keep_file(file, reason)
-                continue
-            size = 0 if file.inode in counted else max(0, file.allocated - inspection.shared_bytes)
-            counted.add(file.inode)
-            result.unused.append(UnusedFile(file, _stored_file(file, inspection.kind, size)))
+        trash = await self._store.list_trash() if any(file.link_count > 1 for file, _ in candidates) else []
+        await asyncio.to_thread(_classify_candidates, candidates, overlays, trash, result)
+
+
+def _classify_candidates(
+    candidates: Sequence[tuple[FileStat, FileInspection]],
+    overlays: Mapping[str, str],
+    trash: Sequence[TrashedFile],
+    result: SearchResult,
+) -> None:
+    """Apply the rules that compare files. A file that cannot be moved is a failure only if no rule keeps it."""
+    names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
+    names.update(file.inode for file in trash)
+    blocked = Counter(file.inode for file, _ in candidates if file.obstacle and file.filename not in overlays)
+    counted = set[int]()
+    for file, inspection in candidates:
+        checkpoint(file.filename)
+        if reason := overlays.get(file.filename):
+            result.keep_file(file, reason)
+            continue
+        if file.obstacle:
+            is_unused = hard_link_reason(file, names[file.inode]) is None
+            result.keep_file(file, file.obstacle.text, failed=is_unused and file.obstacle.is_error)
+            continue
+        if reason := hard_link_reason(file, names[file.inode] - blocked[file.inode]):
+            result.keep_file(file, reason)
+            continue
+        size = 0 if file.inode in counted else max(0, file.allocated - inspection.shared_bytes)
+        counted.add(file.inode)
+        result.unused.append(UnusedFile(file, _stored_file(file, inspection.kind, size)))
 
 
 def _stored_file(file: FileStat, kind: str, size: int) -> StoredFile:

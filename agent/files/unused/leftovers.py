@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence, Set
 
 from agent.files.file_entries import TrashedFile
@@ -11,6 +12,7 @@ from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.service import References
 from agent.files.trash.outcomes import Outcomes
 from agent.files.unused.file_service import FileService, RemovalResult
+from agent.files.unused.finder import SearchResult
 from agent.files.unused_rules import is_partial_upload
 from agent.records.maintenance_lock import RenewableLock
 from agent.records.record import RecordFinding
@@ -28,19 +30,13 @@ class LeftoverCleaner:
 
     async def list_leftovers(self) -> list[Leftover]:
         """List unfinished uploads and expired trash."""
-        found = await self._files.find_unused()
-        sizes = {file.stored_file.filename: file.stored_file.size for file in found.unused}
-        # The clean skips these with their error, instead of calling the store clean.
-        sizes |= {file.filename: file.size or 0 for file in found.kept if file.failed}
+        found = await self._files.finder.find(is_wanted=is_partial_upload)
         expired = await self._files.trash.find_expired()
         if expired:
             search = await self._references.search({file.filename for file in expired})
             needed = await self._files.trash.filter_needed(expired, search)
             expired = [file for file in expired if file.filename not in needed]
-        return [
-            *(Leftover(UPLOAD, name, "a dead upload", size) for name, size in sizes.items() if is_partial_upload(name)),
-            *(Leftover(EXPIRED_TRASH, _trash_target(file), "expired trash", file.size) for file in expired),
-        ]
+        return await asyncio.to_thread(_describe_leftovers, found, expired)
 
     async def remove_leftovers(
         self, kind: str, targets: Set[str], outcomes: LeftoverOutcomes, lock: RenewableLock
@@ -69,15 +65,28 @@ class LeftoverCleaner:
         outcomes |= dict.fromkeys(targets - outcomes.keys(), "is not there any more")
 
     async def _delete_expired(self, targets: Set[str], outcomes: LeftoverOutcomes, lock: RenewableLock) -> None:
-        files = [file for file in await self._files.trash.find_expired() if _trash_target(file) in targets]
-        outcomes |= dict.fromkeys(targets - set(map(_trash_target, files)), "is not in the trash any more")
+        expired = await self._files.trash.find_expired()
+        by_target = await asyncio.to_thread(lambda: {_trash_target(file): file for file in expired})
+        files = [file for target, file in by_target.items() if target in targets]
+        outcomes |= dict.fromkeys(targets - by_target.keys(), "is not in the trash any more")
         if not files:
             return
         reasons: Outcomes = {}
         try:
             await self._files.trash.delete_expired(files, reasons, lock)
         finally:
-            outcomes |= {_trash_target(file): reason.text if reason else file.size for file, reason in reasons.items()}
+            done = ((_trash_target(file), reason.text if reason else file.size) for file, reason in reasons.items())
+            await asyncio.to_thread(outcomes.update, done)
+
+
+def _describe_leftovers(found: SearchResult, expired: Sequence[TrashedFile]) -> list[Leftover]:
+    sizes = {file.stored_file.filename: file.stored_file.size for file in found.unused}
+    # The clean skips these with their error, instead of calling the store clean.
+    sizes |= {file.filename: file.size or 0 for file in found.kept if file.failed}
+    return [
+        *(Leftover(UPLOAD, name, "a dead upload", size) for name, size in sizes.items() if is_partial_upload(name)),
+        *(Leftover(EXPIRED_TRASH, _trash_target(file), "expired trash", file.size) for file in expired),
+    ]
 
 
 def _trash_target(file: TrashedFile) -> str:

@@ -160,6 +160,18 @@ class MemoryFiles:
         """As they are now."""
         return dict(self.symlinks)
 
+    async def resolve_paths(self, paths: Sequence[str]) -> dict[str, str]:
+        """Follow the links in each part of the paths."""
+        targets = {}
+        for path in paths:
+            target = ""
+            for part in path.split("/"):
+                step = f"{target}/{part}".lstrip("/")
+                target = self.symlinks.get(step, step)
+            if target != path.lstrip("/"):
+                targets[path] = target
+        return targets
+
     async def reset_trash_age(self, files: Sequence[TrashedFile]) -> None:
         """Let their time begin now."""
         for file in files:
