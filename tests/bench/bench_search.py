@@ -14,14 +14,16 @@ import statistics
 import subprocess
 import sys
 import tempfile
+from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import aiohttp
 
 from tests.bench.processor_time import processor_time
+from tests.bench.search.large_requests import REQUESTS
 from tests.bench.search.site import Site
-from tests.bench.search.stores import STORES, add_common_files
+from tests.bench.search.stores import REQUEST_STORES, STORES, add_common_files
 from tests.bench.sizes import IS_TINY, rounds
 from tests.support.agents.daemon import PROGRAM, ROOT, Daemon, configure, started
 
@@ -33,6 +35,7 @@ TIMEOUT = aiohttp.ClientTimeout(total=600)
 SETTLING_TIME = 3.0
 """Seconds. A younger file is not unused, and the agent does not cache its text."""
 PROBE_INTERVAL = 0.1
+ALL_STORES = STORES | REQUEST_STORES
 
 
 class SearchCost(NamedTuple):
@@ -65,10 +68,19 @@ async def get_unused(http: aiohttp.ClientSession) -> dict[str, Any]:
 
 async def time_search(site: Site, agent: Daemon, http: aiohttp.ClientSession) -> SearchCost:
     """Search once, and check the answer."""
+    cost, answer = await time_request(get_unused(http), agent, http)
+    site.check(answer)
+    return cost
+
+
+async def time_request(
+    request: Coroutine[Any, Any, Any], agent: Daemon, http: aiohttp.ClientSession
+) -> tuple[SearchCost, Any]:
+    """Return the cost of a request, and its answer."""
     pid = agent.process.pid
     start = processor_time(pid)
     stall = 0.0
-    search = asyncio.create_task(get_unused(http))
+    search = asyncio.create_task(request)
     try:
         while not search.done():
             before = processor_time(pid)
@@ -80,8 +92,7 @@ async def time_search(site: Site, agent: Daemon, http: aiohttp.ClientSession) ->
     finally:
         search.cancel()
     seconds = processor_time(pid) - start
-    site.check(search.result())
-    return SearchCost(seconds, stall)
+    return SearchCost(seconds, stall), search.result()
 
 
 async def load_site(site: Site, agent: Daemon, http: aiohttp.ClientSession) -> None:
@@ -110,24 +121,44 @@ async def measure(site: Site, agent: Daemon) -> str:
     )
 
 
+async def measure_request(name: str, site: Site, agent: Daemon) -> str:
+    """Return the figures of one of the `REQUESTS`, as text."""
+    request = REQUESTS[name]
+    connector = aiohttp.UnixConnector(str(agent.unix))
+    async with aiohttp.ClientSession("http://head", connector=connector, timeout=TIMEOUT) as http:
+        await load_site(site, agent, http)
+        if request.preparation:
+            async with http.request(*request.preparation) as response:
+                site.check(await response.json())
+        cost, answer = await time_request(request.send(agent, http), agent, http)
+    request.check(site, answer)
+    return (
+        f"{len(site.needed | site.unused)} files, first {cost.seconds:.3f} s, "
+        f"peak {peak_memory(agent):.0f} MiB, stall {cost.stall:.3f} s"
+    )
+
+
 def measure_store(store: str, scale: float, options: argparse.Namespace) -> str:
     """Build a store, and measure a new agent on it."""
     with tempfile.TemporaryDirectory() as directory:
         site = Site(Path(directory, "files"), options.root)
         add_common_files(site)
         for name in store.split("+"):
-            STORES[name](site, scale)
+            ALL_STORES[name](site, scale)
         config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\n")
         # Without -P, the agent in the working directory would come first.
         with started(config, program=("-P", *PROGRAM), PYTHONPATH=str(options.tree.resolve())) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
-            return asyncio.run(measure(site, agent))
+            return asyncio.run(measure_request(store, site, agent) if store in REQUESTS else measure(site, agent))
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "stores", nargs="*", default=list(STORES), help=f"default: {' '.join(STORES)}. A+B is one store with both"
+        "stores",
+        nargs="*",
+        default=list(ALL_STORES),
+        help=f"default: {' '.join(ALL_STORES)}. A+B is one store with both",
     )
     parser.add_argument(
         "--scale", nargs="+", type=float, default=[0.01] if IS_TINY else [1, 10], help="times the usual size"
@@ -135,8 +166,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--root", type=Path, default=ROOT / "build/debian-13", help="a real root file system")
     parser.add_argument("--tree", type=Path, default=ROOT, help="the source tree of the agent")
     options = parser.parse_args()
-    if unknown := set("+".join(options.stores).split("+")) - STORES.keys():
-        parser.error(f"there is no store {min(unknown)}. There are: {', '.join(STORES)}")
+    if unknown := set("+".join(options.stores).split("+")) - ALL_STORES.keys():
+        parser.error(f"there is no store {min(unknown)}. There are: {', '.join(ALL_STORES)}")
     if min(options.scale) <= 0:
         parser.error("a scale must be above 0")
     if not (options.tree / "agent").is_dir():

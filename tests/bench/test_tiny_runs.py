@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.bench.__main__ import find_benches, run_bench
-from tests.bench.search.stores import STORES
+from tests.bench.search.stores import REQUEST_STORES, STORES
 from tests.support.heads.layers import CHECKOUT
 
 pytestmark = [pytest.mark.release, pytest.mark.booted]
@@ -24,4 +24,4 @@ def test_the_search_is_right_on_each_store():
     # Stores share an agent to save time. The real root stays apart: its texts may guess at the others' unused files.
     real = ["root", "links"]
     generated = [name for name in STORES if name not in real]
-    assert run_bench(CHECKOUT, "search", ["+".join(real), "+".join(generated)], is_tiny=True)
+    assert run_bench(CHECKOUT, "search", ["+".join(real), "+".join(generated), *REQUEST_STORES], is_tiny=True)

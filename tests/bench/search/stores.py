@@ -158,6 +158,28 @@ def _objects(site: Site, scale: float) -> None:
         site.add_bootconfig(f"root={URL}/nodes/${{mac}}/root{number}.img")
 
 
+def _attic(site: Site, scale: float, *, files: int) -> None:
+    """The files are empty, so that they fit into a tmpfs."""
+    for number in _numbers(files * scale):
+        site.write(f"attic/snapshot{number // 2000}/Packages/tool{number}-2.1-14.el7.x86_64.rpm", b"", is_unused=True)
+
+
+def _namesakes(site: Site, scale: float) -> None:
+    """The web server has an alias, so the menu of each node may mean the `ks.cfg` of any."""
+    for number in _numbers(200 * scale):
+        site.write(f"pxelinux.cfg/0A01{number:04X}", f"label install\n append inst.ks={URL}/ks/n{number:04}/ks.cfg\n")
+        site.write(f"kickstarts/n{number:04}/ks.cfg", f"network --hostname=n{number:04}\n")
+    site.add_bootconfig(f"url={URL}/pxelinux.cfg/")
+
+
+def _snapshots(site: Site, scale: float) -> None:
+    for number in _numbers(1000 * scale):
+        package = site.write(f"pool/tool{number}.rpm")
+        for week in range(12):
+            site.link(f"snapshots/week{week}/tool{number}.rpm", f"../../{package}")
+    site.add_bootconfig(f"inst.repo={URL}/snapshots/week0")
+
+
 def _numbers(count: float) -> range:
     return range(math.ceil(count))
 
@@ -174,3 +196,10 @@ STORES: dict[str, Callable[[Site, float], None]] = {
     "nodes": _nodes,
     "objects": _objects,
 }
+REQUEST_STORES: dict[str, Callable[[Site, float], None]] = {
+    "list-unused": partial(_attic, files=60_000),
+    "references": _namesakes,
+    "status": _snapshots,
+    "empty-trash": partial(_attic, files=8000),
+}
+"""The stores on which the work after a search is measured, by the name of their request."""
