@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from agent.files.references.budget import checkpoint
 from agent.files.references.graph import Graph
 from agent.files.references.match.edge import Match, Reach, Strength
-from agent.files.references.match.scope import PACKAGES, Scope, Zone, is_boot_file, is_small_tree
+from agent.files.references.match.packages import is_package
+from agent.files.references.match.scope import Scope, Zone, is_boot_file, is_small_tree
 from agent.files.references.match.store_index import iter_parents, join, parent_of
 from agent.files.references.words.checksums import is_checksum_list
 from agent.files.unused_rules import is_rsync_leftover
@@ -92,7 +93,7 @@ class Frontier:
         for directory in index.walk(top):
             takes_all = directory == top and match.reach is Reach.ALL_TEXTS
             for path in index.list_paths(directory):
-                if path.endswith(PACKAGES) or index.targets_of(path) or is_rsync_leftover(path):
+                if is_package(path) or index.targets_of(path) or is_rsync_leftover(path):
                     continue
                 is_text = takes_all or is_boot_file(path)
                 if not (is_text or is_small) or not self._scope.may_read(path, match):

@@ -6,7 +6,8 @@ from collections.abc import Container, Iterable, Iterator
 from functools import cached_property
 
 from agent.files.references.budget import checkpoint
-from agent.files.references.match.scope import PACKAGES, Scope, Zone
+from agent.files.references.match.packages import is_package
+from agent.files.references.match.scope import Scope, Zone
 from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.unused_rules import is_rsync_leftover
@@ -64,7 +65,7 @@ def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_sy
             if directory not in covered:
                 yield from index.list_paths(directory)
             elif scope.zone_of(directory) in zones:
-                yield from [path for path in index.list_paths(directory) if not path.endswith(PACKAGES)]
+                yield from [path for path in index.list_paths(directory) if not is_package(path)]
 
     return Entries(
         index, (path for path in iter_files() if path not in directory_links and not is_rsync_leftover(path))

@@ -2,28 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 from enum import Enum, auto
 
 from agent.files.references.match.edge import Match
 from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.packages import is_package, is_package_index, may_be_script
 from agent.files.references.match.store_index import StoreIndex, iter_parents, join, parent_of
 
 MAX_SMALL_TREE = 1000
 """Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
-PACKAGES = (".rpm", ".drpm", ".deb", ".udeb", ".ddeb", ".apk", ".whl", ".conda", ".spack", ".gz", ".xz", ".zst", ".bz2")
-"""The files of a mirror. They are not text, so a search need not look at each."""
 SYSTEM_DIRECTORIES = ("usr", "etc", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
 """Where a root file system has the files of its packages."""
 _SITE_DIRECTORIES = ("usr/local", "var/lib/tftpboot")
 _LIBRARY_DIRECTORIES = ("site-packages", "dist-packages", "node_modules")
 """These count as the system's anywhere in a root, also below `opt`."""
-_PACKAGE_INDEX = re.compile(
-    r"(?:repodata(?:_from_packages)?|channeldata|run_exports|patch_instructions|build_cache/index)\.json\Z"
-    r"|\.spec\.(?:yaml|json|manifest\.json)(?:\.sig)?\Z|/blobs/sha256/"
-)
-"""Of conda and Spack. They are large, and name only the packages of their own mirror."""
 _BOOT_FILE_ENDINGS = (".ks", ".pxe", ".ipxe", ".cfg", ".seed", ".preseed", ".ign", ".menu", "kickstart")
 
 
@@ -84,7 +77,10 @@ class Scope:
 
     def may_read(self, path: str, match: Match) -> bool:
         """Return whether a file is read because `match` names it, or a directory above it."""
-        if path.endswith(PACKAGES) or path in self.unsearched:
+        is_named = match.is_explicit and path in match.paths
+        if is_package(path) and not (is_named and may_be_script(path)):
+            return False
+        if path in self.unsearched:
             return False
         if self._patterns and self._patterns.match_file(path):
             self.unsearched.add(path)
@@ -96,7 +92,7 @@ class Scope:
             return match.is_certain and path in match.paths
         if zone is Zone.SYSTEM:
             return match.is_explicit
-        return (match.is_explicit and path in match.paths) or not _PACKAGE_INDEX.search(path)
+        return is_named or not is_package_index(path)
 
 
 def is_small_tree(index: StoreIndex, top: str) -> bool:

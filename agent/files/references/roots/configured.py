@@ -12,7 +12,8 @@ from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
-from agent.files.references.match.scope import PACKAGES, is_boot_file
+from agent.files.references.match.packages import is_package
+from agent.files.references.match.scope import is_boot_file
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
 from agent.files.wire import FileReferrer
@@ -88,7 +89,7 @@ def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
         if parent_of(directory) in below_list or any(map(is_checksum_list, files)):
             below_list.add(directory)
         else:
-            files = [path for path in files if not path.endswith(PACKAGES)]
+            files = [path for path in files if not is_package(path)]
         for path in files:
             checkpoint(path)
             if pattern := keep.match(add_aliases([path], links)):
@@ -103,7 +104,7 @@ def find_unsearched(index: StoreIndex, unsearched: KeepPatterns) -> dict[str, st
     def iter_files() -> Iterator[str]:
         for top in found:
             for directory in index.walk(top):
-                yield from (path for path in index.files.get(directory, ()) if not path.endswith(PACKAGES))
+                yield from (path for path in index.files.get(directory, ()) if not is_package(path))
 
     return found | {path: pattern for path in iter_files() if (pattern := unsearched.match_file(path))}
 
