@@ -116,3 +116,46 @@ async def test_the_key_also_holds_for_texts_that_no_scan_lists(tmp_path):
 @pytest.mark.parametrize("word", ["/alias/my setup.sh", "alias/my setup.sh", "my setup.sh"])
 async def test_a_quoted_name_with_a_space_may_be_in_any_directory(word):
     assert await is_read(make_site(f'sh "{word}"'), "scripts/my setup.sh")
+
+
+@pytest.mark.parametrize(
+    ("word", "name", "expected"),
+    [
+        ("post/install.spack", "install.spack", True),
+        ("post/$step.spack", "install-0.23.spack", True),
+        ("post/", "install.spack", True),
+        ("post/", f"zlib-1.3-{'a' * 32}.spack", False),
+        ("post/setup.conda", "setup.conda", True),
+        ("alias/setup.deb", "setup.deb", True),
+        ("post/", "setup.deb", False),
+        ("post/$name.deb", "setup.deb", False),
+        ("post/zlib-1.3.rpm", "zlib-1.3.rpm", False),
+        ("post/initrd.gz", "initrd.gz", False),
+    ],
+)
+async def test_a_script_with_the_ending_of_a_package(word, name, expected):
+    assert await is_read(make_site(f"http://head1/{word}"), f"post/{name}") == expected
+
+
+@pytest.mark.parametrize(
+    ("key", "meant", "other"),
+    [
+        ("/store/el9", "el9", "post/el9"),
+        ('"/store/el*/"', "el9", "post/el9"),
+        ("/store/el9", "el9", "store/el9"),
+        ("/el9", "el9", "post/el9"),
+        ("./el9", "el9", "post/el9"),
+        ("/store/Rocky 9", "Rocky 9", "post/9"),
+        ("Rocky 9", "mirrors/Rocky 9", "Rocky"),
+        ("/store/{el8,el9,el10}", "el9", "post/el9"),
+        ("/store/el9", "el9", "linked"),
+        ("/store/current", "el9", "post/current"),
+    ],
+)
+async def test_the_key_keeps_all_that_it_may_mean_and_hides_only_what_it_does_mean(key, meant, other):
+    setup = make_site("$role.sh", f"{other}/a.img")
+    setup.store.symlinks = {"el9/scripts": "linked", "current": "el9"}
+    setup.set(unsearched=(key,))
+    assert not await is_read(setup, f"{meant}/gpu.sh")
+    assert await is_read(setup, f"{other}/gpu.sh")
+    assert await setup.unused() == []

@@ -86,8 +86,7 @@ class GraphBuilder:
         roots = {root: referrer for _, root, referrer in fields}
         outward = set(inputs.scan.symlinks).difference(*inputs.links.by_target.values())
         index = await asyncio.to_thread(_make_index, inputs, roots, outward)
-        unsearched = await asyncio.to_thread(find_unsearched, index, inputs.unsearched) if inputs.unsearched else {}
-        self._scope = await asyncio.to_thread(Scope, index, unsearched, inputs.unsearched)
+        self._scope = await asyncio.to_thread(_make_scope, index, inputs.unsearched)
         reader = TextReader(self._store, self._cache)
         unscanned = outward.union(inputs.incomplete, (directory.filename for directory in inputs.scan.skipped))
         walk = await self._start(reader, index, inputs.hosts, unscanned)
@@ -96,7 +95,7 @@ class GraphBuilder:
         graph.unsearched = self._scope.unsearched
         graph.private_directories = await asyncio.to_thread(set, filter(self._scope.is_in_root, inputs.scan.denied))
         await walk.follow(list(roots), Strength.CERTAIN)
-        kept = await asyncio.to_thread(_list_protected, index, inputs.keep, unsearched)
+        kept = await asyncio.to_thread(_list_protected, index, inputs)
         await self._follow_text_roots(walk, kept)
         await walk.follow_small_trees()
         await walk.read_checksum_lists()
@@ -204,12 +203,18 @@ def list_unread(walk: Walk) -> list[UnreadText]:
     return found
 
 
-def _list_protected(
-    index: StoreIndex, keep: KeepPatterns | None, unsearched: Mapping[str, str]
-) -> dict[str, Protection]:
-    protected = {path: Protection("unsearched", pattern) for path, pattern in unsearched.items()}
-    if keep:
-        protected |= {path: Protection("keep", pattern) for path, pattern in find_kept(index, keep).items()}
+def _make_scope(index: StoreIndex, unsearched: KeepPatterns | None) -> Scope:
+    if unsearched is None:
+        return Scope(index)
+    patterns = unsearched.strict.prefer_whole_names(index.iter_paths())
+    return Scope(index, find_unsearched(index, patterns), patterns)
+
+
+def _list_protected(index: StoreIndex, inputs: Inputs) -> dict[str, Protection]:
+    protected: dict[str, Protection] = {}
+    for key, patterns in (("unsearched", inputs.unsearched), ("keep", inputs.keep)):
+        if patterns:
+            protected |= {path: Protection(key, pattern) for path, pattern in find_kept(index, patterns).items()}
     return protected
 
 

@@ -2,6 +2,8 @@
 
 A space, a comma or a semicolon can separate two patterns, or be a part of a name. So each run of neighboring words is
 a pattern, with and without its quotes, brackets and escapes.
+
+An extra match is safe where it keeps a file, but not where it stops the search. That takes the strict readings.
 """
 
 from __future__ import annotations
@@ -10,9 +12,10 @@ import glob
 import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass
 from fnmatch import fnmatchcase, translate
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from unicodedata import normalize
 
 from agent.config.ini import could_be_items, split_comment
@@ -43,15 +46,31 @@ class _Reading:
 class KeepPatterns:
     """All readings of `files.keep`. `roots` are the absolute paths of the store."""
 
-    def __init__(self, keep: Sequence[str], roots: Sequence[str]) -> None:
+    def __init__(self, keep: Sequence[str], roots: Sequence[str], *, is_strict: bool = False) -> None:
+        self._keep = keep
+        self._roots = roots
+        self._is_strict = is_strict
         self._line = ", ".join(keep)
         self._words = list(re.finditer(r"[^\s,;]+", self._line))
         self._comments = list(_comment_spans(keep))
         self._fixed_parts = set[str]()
         """Of each part of a pattern between stars and slashes, the text before its first other wildcard."""
-        readings = list(self._read(roots))
-        self._all = _Matcher(readings)
-        self._plain = _Matcher([reading for reading in readings if not reading.needs_separator])
+        self._use(list(self._read()))
+
+    @cached_property
+    def strict(self) -> KeepPatterns:
+        """The same line, in which a path that starts with `/` or `./` matches in one place only."""
+        return KeepPatterns(self._keep, self._roots, is_strict=True)
+
+    def prefer_whole_names(self, paths: Iterable[str]) -> KeepPatterns:
+        """Return the patterns without `Rocky` and `9`, if `Rocky 9` matches one of the paths."""
+        if len(self._words) == 1:
+            return self
+        found = (reading for path in filter(_SEPARATOR.search, paths) for reading in self._readings_of(path))
+        names = {frozenset(reading.words) for reading in found if reading.needs_separator}
+        narrowed = copy(self)
+        narrowed._use([reading for reading in self._readings if not any(set(reading.words) < name for name in names)])
+        return narrowed
 
     def match(self, paths: Iterable[str]) -> str | None:
         """Return the pattern that matches one of a file's paths, its name, or a directory above it."""
@@ -89,6 +108,11 @@ class KeepPatterns:
             spans.append((start, end))
         return [self._line[start:end] for start, end in spans]
 
+    def _use(self, readings: Sequence[_Reading]) -> None:
+        self._readings = readings
+        self._all = _Matcher(readings)
+        self._plain = _Matcher([reading for reading in readings if not reading.needs_separator])
+
     def _readings_of(self, path: str) -> Iterator[_Reading]:
         checkpoint()
         return (self._all if _SEPARATOR.search(path) else self._plain).readings_of(normalize("NFC", f"/{path}/"))
@@ -103,15 +127,19 @@ class KeepPatterns:
                 yield first.start(), last.end()
         yield from (word.span() for word in re.finditer(r"[^\s,]+", self._line) if ";" in word[0])
 
-    def _read(self, roots: Sequence[str]) -> Iterator[_Reading]:
+    def _read(self) -> Iterator[_Reading]:
         starts = [word.start() for word in self._words]
         for start, end in self._spans():
             text = self._line[start:end]
-            if not self._is_prose(start) and (patterns := set(_patterns(text, roots))):
+            if self._is_prose(start):
+                continue
+            if self._is_strict and _is_alternative(self._line, start):
+                continue
+            if patterns := set(_patterns(text, self._roots, is_strict=self._is_strict)):
                 parts = (part for pattern in patterns for part in re.findall(r"[^*/]+", pattern))
                 self._fixed_parts.update(re.split(r"[?\[]", part)[0] for part in parts)
                 needs = all(_SEPARATOR.search(re.sub(r"\[[^\]]*\]", "", pattern)) for pattern in patterns)
-                regex = "|".join(translate(f"*/{pattern}/*") for pattern in sorted(patterns))
+                regex = "|".join(translate(f"{pattern}/*") for pattern in sorted(patterns))
                 yield _Reading(text, range(bisect_left(starts, start), bisect_left(starts, end)), regex, needs)
 
     def _is_prose(self, position: int) -> bool:
@@ -140,6 +168,11 @@ def compile_keep(keep: tuple[str, ...], roots: tuple[str, ...]) -> KeepPatterns:
     return KeepPatterns(keep, roots)
 
 
+def _is_alternative(line: str, position: int) -> bool:
+    """Return whether a word starts within the braces of a path, as `b` does in `mirrors/{a,b,c}`."""
+    return re.search(r"[^\s,;]\{[^{}]*\Z", line[:position]) is not None
+
+
 def _comment_spans(keep: Sequence[str]) -> Iterator[range]:
     """Yield the positions of the comments in the joined line."""
     end = 0
@@ -150,8 +183,8 @@ def _comment_spans(keep: Sequence[str]) -> Iterator[range]:
         end += len(", ")
 
 
-def _patterns(text: str, roots: Sequence[str]) -> Iterator[str]:
-    """Yield the shell patterns, relative to the store, that a text can stand for."""
+def _patterns(text: str, roots: Sequence[str], *, is_strict: bool) -> Iterator[str]:
+    """Yield the shell patterns that a text can stand for. They match a path of the store after a slash."""
     text = normalize("NFC", text)
     bare = text.strip(_QUOTES)
     opened = bare.lstrip(f"[({_QUOTES}")
@@ -163,11 +196,18 @@ def _patterns(text: str, roots: Sequence[str]) -> Iterator[str]:
     forms |= {re.sub(r"\{\w+\.\.\w+\}", "*", form).replace("[^", "[!") for form in forms}
     forms |= {expanded for form in forms for expanded in _expand_braces(form)}
     for form in forms:
-        for path in _relative_paths(form, roots):
-            yield from {path, path.replace("**/", ""), path.replace("[", glob.escape("["))} - {""}
+        paths = list(_relative_paths(form, roots))
+        start = "*/"
+        if is_strict and form.startswith(("/", "./")):
+            start = "/"
+            paths = paths[1:] or paths
+        for path in paths:
+            spellings = {path, path.replace("**/", ""), path.replace("[", glob.escape("["))}
+            yield from (start + spelling for spelling in spellings if spelling)
 
 
 def _relative_paths(text: str, roots: Sequence[str]) -> Iterator[str]:
+    """Yield the path as it is written, and then without the path of the store."""
     path = "/".join(part for part in text.split("/") if part not in ("", "."))
     yield path
     if text in (".", "./"):

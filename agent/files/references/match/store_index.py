@@ -130,6 +130,12 @@ class StoreIndex:
         """Return the files of a directory, and what was added to it."""
         return [*self.files.get(directory, ()), *sorted(self.added.get(directory, ()))]
 
+    def iter_paths(self) -> Iterator[str]:
+        """Yield all directories below the store, and then all other paths."""
+        yield from filter(None, self.subdirectories)
+        for directory in self.walk(""):
+            yield from self.list_paths(directory)
+
     def walk(self, top: str) -> Iterator[str]:
         """Yield a directory and all below it, each before its subdirectories."""
         pending = [top] if top in self.subdirectories else []

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -42,7 +42,7 @@ class ScanFilter:
     def __init__(self, unsearched: KeepPatterns | None) -> None:
         self.incomplete = set[str]()
         """The directories of which only the boot files were listed."""
-        self._unsearched = unsearched
+        self._unsearched = unsearched.strict if unsearched else None
         self._room = MAX_UNSEARCHED_FILES
 
     def select(self, directory: str, files: list[str]) -> list[str]:
@@ -76,12 +76,16 @@ def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
     Packages are many, and no texts. They are left out unless a list of checksums may have them.
     """
     links = keep.select_links(index.links)
+    return _find_matches(index, lambda path: keep.match(add_aliases([path], links)))
+
+
+def _find_matches(index: StoreIndex, match: Callable[[str], str | None]) -> dict[str, str]:
     kept = {}
     below_list = set[str]()
     pending = [""]
     while pending:
         directory = pending.pop()
-        if directory and (pattern := keep.match(add_aliases([directory], links))):
+        if directory and (pattern := match(directory)):
             kept[directory] = pattern
             continue
         pending += index.subdirectories[directory]
@@ -92,14 +96,21 @@ def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
             files = [path for path in files if not is_package(path)]
         for path in files:
             checkpoint(path)
-            if pattern := keep.match(add_aliases([path], links)):
+            if pattern := match(path):
                 kept[path] = pattern
     return kept
 
 
 def find_unsearched(index: StoreIndex, unsearched: KeepPatterns) -> dict[str, str]:
     """As `find_kept`, and the files that a further pattern names within such a directory. Those are never read."""
-    found = find_kept(index, unsearched)
+    links = unsearched.select_links(index.links)
+
+    def match(path: str) -> str | None:
+        # The target of a link counts if a pattern names the link, and not if it names a directory above the link.
+        patterns = map(unsearched.match_file, add_aliases([path], links)[1:])
+        return unsearched.match([path]) or next(filter(None, patterns), None)
+
+    found = _find_matches(index, match)
 
     def iter_files() -> Iterator[str]:
         for top in found:
