@@ -16,7 +16,8 @@ from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import budget, links, walk
 from agent.files.references.match import scope
-from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES
+from agent.files.references.match.software import MAX_SITE_SOURCES
+from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES, MAX_UNSEARCHED_FILES
 from agent.files.references.texts import reader as text_reader
 from agent.files.references.texts import unscanned
 from agent.files.references.words import readings, scanner
@@ -143,6 +144,8 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
+    "source files in a tree of a root file system": MAX_SITE_SOURCES,
+    "files of systems and their software that a broad pattern of `keep` matches": MAX_KEPT_SYSTEM_FILES,
     "one search: memory of the agent, and processor time": (budget.MAX_MEMORY, budget.MAX_PROCESSOR_TIME),
     "files below `[files] unsearched` that a scan lists": MAX_UNSEARCHED_FILES,
     "kept files whose sizes `files unused` adds up": MAX_MEASURED,

@@ -27,7 +27,7 @@ async def is_read(setup, path):
     [
         ("", "usr/bin/gpu.sh", False),
         ("PATH=/usr/bin", "usr/bin/gpu.sh", False),
-        ("cp a /etc/", "etc/gpu.sh", False),
+        ("cp a /var/lib/", "var/lib/gpu.sh", False),
         ("gpu.sh $name.sh", "usr/bin/gpu.sh", False),
         ("$name.py", "opt/conda/site-packages/gpu.py", False),
         (f"{URL}/node/usr/share/site/$name.sh", "usr/bin/gpu.sh", False),

@@ -29,6 +29,7 @@ class Frontier:
         self._followed = set[Match]()
         self._entered = set[tuple[str, Reach, bool]]()
         self._in_small_trees = set[str]()
+        self._for_locations = set[str]()
         self._parents_of_named = set[str]()
         self._searched_for_lists = set[str]()
 
@@ -69,6 +70,19 @@ class Frontier:
         self._in_small_trees.clear()
         return paths
 
+    def queue_for_locations(self, origin: str, paths: Iterable[str]) -> None:
+        """Have files searched for network locations. They count as guesses of what leads to `origin`."""
+        files = (path for path in paths if path not in self._index.subdirectories and not is_rsync_leftover(path))
+        selected = set(filter(self._scope.may_read_locations, files))
+        self._graph.small_trees.setdefault(origin, set()).update(selected)
+        self._for_locations |= selected
+
+    def take_for_locations(self) -> list[str]:
+        """Return the files that were queued for their network locations since the last call."""
+        paths = sorted(self._for_locations)
+        self._for_locations.clear()
+        return paths
+
     def take_checksum_lists(self) -> list[str]:
         """Return the lists of checksums beside and above what edges have named since the last call."""
         directories = {path for start in self._parents_of_named for path in (start, *iter_parents(start))}
@@ -92,11 +106,17 @@ class Frontier:
         is_whole = True
         for directory in index.walk(top):
             takes_all = directory == top and match.reach is Reach.ALL_TEXTS
-            for path in index.list_paths(directory):
+            paths = index.list_paths(directory)
+            is_software = directory != top and self._scope.zone_of(directory) is Zone.SOFTWARE
+            if self._scope.is_configuration(directory) or (is_software and is_small and match.is_explicit):
+                self.queue_for_locations(top, (file for path in paths for file in index.targets_of(path) or (path,)))
+            # An export of `opt` does not make scripts of the sources below it.
+            edge = match._replace(is_explicit=False) if is_software else match
+            for path in paths:
                 if is_package(path) or index.targets_of(path) or is_rsync_leftover(path):
                     continue
                 is_text = takes_all or is_boot_file(path)
-                if not (is_text or is_small) or not self._scope.may_read(path, match):
+                if not (is_text or is_small) or not self._scope.may_read(path, edge):
                     is_whole = False
                 elif is_text:
                     texts.add(path)
@@ -117,10 +137,16 @@ class Frontier:
                 continue
             is_explicit = not self._scope.is_in_root(f"{directory}/")
             edge = match._replace(is_explicit=is_explicit)
-            for target in {target for link in links for target in index.targets_of(link)}:
-                # The links within a system's own files lead to nothing new.
-                is_inside = target.startswith(f"{top}/")
-                if is_explicit or not is_inside or self._scope.zone_of(target) is Zone.OPEN:
-                    found.append((target, edge))
+            targets = set[str]()
+            for link in links:
+                for target in index.targets_of(link):
+                    if is_explicit or not target.startswith(f"{top}/"):
+                        targets.add(target)
+                    elif target not in index.subdirectories and self._scope.is_software_link(link, target):
+                        self.queue_for_locations(top, [target])
+                    elif self._scope.zone_of(target) in (Zone.OPEN, Zone.SOFTWARE):
+                        # The links to a system's own files lead to nothing new.
+                        targets.add(target)
+            found += [(target, edge) for target in targets]
         self._graph.implied[top].update(target for target, _ in found)
         return found

@@ -23,7 +23,7 @@ from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.matcher import Matcher
 from agent.files.references.match.scope import Scope
 from agent.files.references.match.store_index import StoreIndex, name_of
-from agent.files.references.roots.configured import Protection, find_kept, find_unsearched
+from agent.files.references.roots.configured import Protection, divide_kept, find_kept, find_unsearched
 from agent.files.references.roots.fields import ObjectKey, key_of, scan_objects, scan_released, select_booted
 from agent.files.references.texts.memory import KnownText, TextMemory
 from agent.files.references.texts.other_heads import Hosts
@@ -167,8 +167,11 @@ class GraphBuilder:
                 for text in known
                 if text.head and text.is_root and text.path not in graph.unsearched
             }
+            explicit, for_locations = divide_kept(graph.index, self._scope, kept)
+            for path in for_locations:
+                walk.frontier.queue_for_locations(path, [path])
             for path, protection in kept.items():
-                match = Match(protection.pattern, frozenset([path]), is_explicit="*" not in protection.pattern)
+                match = Match(protection.pattern, frozenset([path]), is_explicit=path in explicit)
                 found |= dict.fromkeys(walk.frontier.list_texts(match), protection.referrer)
             return dict(sorted(found.items()))
 
@@ -181,8 +184,9 @@ class GraphBuilder:
     async def _follow_former_roots(self, walk: Walk, released: Mapping[str, Text]) -> None:
         """What a text named may have been a guess, so it counts as one. An earlier search has read it."""
         by_texts = {name: reason for name, reason in (await self.list_released()).items() if name not in released}
-        for reasons, strength in ((released, Strength.CERTAIN), (by_texts, Strength.GUESS)):
-            roots = await asyncio.to_thread(scan_released, reasons)
+        certain = await asyncio.to_thread(scan_released, released)
+        guessed = await asyncio.to_thread(_scan_released_by_texts, by_texts, self._scope)
+        for roots, strength in ((certain, Strength.CERTAIN), (guessed, Strength.GUESS)):
             walk.graph.former_roots |= roots
             await walk.follow(list(roots), strength)
         await walk.follow_small_trees()
@@ -216,6 +220,14 @@ def _list_protected(index: StoreIndex, inputs: Inputs) -> dict[str, Protection]:
         if patterns:
             protected |= {path: Protection(key, pattern) for path, pattern in find_kept(index, patterns).items()}
     return protected
+
+
+def _scan_released_by_texts(reasons: Mapping[str, Text], scope: Scope) -> dict[Source, Text]:
+    """A guess may have matched thousands of a system's files. As plain paths, they would all be read now."""
+    installed = {name: reason for name, reason in reasons.items() if scope.is_installed(name)}
+    others = {name: reason for name, reason in reasons.items() if name not in installed}
+    demoted = {Source(demote_words(root.scan)): reason for root, reason in scan_released(installed).items()}
+    return scan_released(others) | demoted
 
 
 def _list_small_tree_roots(graph: Graph, kept: Mapping[str, Protection]) -> dict[Source, FileReferrer]:

@@ -7,7 +7,7 @@ from functools import cached_property
 
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.scope import Scope, Zone
+from agent.files.references.match.scope import SHELL_SCRIPTS, Scope, Zone
 from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.unused_rules import is_rsync_leftover
@@ -54,7 +54,7 @@ def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_sy
     Those below a directory that is `kept` need no further reason, and its boot files are read anyway. So only the texts
     count there that a guess would have read: `with_system`, an explicit one.
     """
-    zones = (Zone.OPEN, Zone.SYSTEM) if with_system else (Zone.OPEN,)
+    zones = (Zone.OPEN, Zone.SYSTEM, Zone.SOFTWARE) if with_system else (Zone.OPEN,)
     directory_links = set(index.list_directory_links())
 
     def iter_files() -> Iterator[str]:
@@ -66,6 +66,8 @@ def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_sy
                 yield from index.list_paths(directory)
             elif scope.zone_of(directory) in zones:
                 yield from [path for path in index.list_paths(directory) if not is_package(path)]
+            elif scope.zone_of(directory) is Zone.SOFTWARE:
+                yield from [path for path in index.list_paths(directory) if path.endswith(SHELL_SCRIPTS)]
 
     return Entries(
         index, (path for path in iter_files() if path not in directory_links and not is_rsync_leftover(path))

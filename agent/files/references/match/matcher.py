@@ -20,10 +20,11 @@ from agent.files.references.match.directories import DirectoryRule
 from agent.files.references.match.edge import Edge, Match, Reach
 from agent.files.references.match.entries import Entries, list_directories, list_files
 from agent.files.references.match.hosts import may_be_head
+from agent.files.references.match.path_patterns import matches_pattern
 from agent.files.references.match.paths import NO_PLACE, Lookup, PathRule, Place
 from agent.files.references.match.pieces import PieceRule
-from agent.files.references.match.scope import SYSTEM_DIRECTORIES, Scope
-from agent.files.references.match.store_index import StoreIndex, name_of
+from agent.files.references.match.scope import Scope, Zone, spells_system_directory
+from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.references.words.word import Line, Scan, Word
 
@@ -149,18 +150,31 @@ class Matcher:
         list_all_files = cache(lambda: list_files(self._index, self._scope, kept, with_system=True))
         words = _list_patterns(lines)
         by_pattern = patterns.match_files(words, files, self._store_name)
-        if explicit := [word for word in words if self._is_url(word) and _spells_system_directory(word.path)]:
+        if explicit := [word for word in words if self._is_url(word) and spells_system_directory(word.path)]:
             for word, found in patterns.match_files(explicit, list_all_files(), self._store_name).items():
                 # A shorter end of the word, such as `*.sh`, would have all scripts of the system read.
                 by_pattern[word] = [
-                    match._replace(is_explicit=_spells_system_directory(match.spelling)) for match in found
+                    match._replace(is_explicit=spells_system_directory(match.spelling)) for match in found
                 ]
+        for word in words:
+            by_pattern.setdefault(word, []).extend(self._match_in_software(word))
         for line in lines:
             checkpoint(line.path)
             matches = [match for word in line.unresolved for match in by_pattern.get(word, ())]
             for word in line.any_directory:
                 matches += self._match_name(word, list_all_files() if self._is_url(word) else files)
             yield from ((line, match) for match in matches)
+
+    def _match_in_software(self, word: Word) -> Iterator[Match]:
+        """Yield the files for a pattern that spells out their directory, such as `/opt/site/roles/$role.py`."""
+        directory, _, pattern = word.path.rpartition("/")
+        if "/" not in directory.lstrip("/") or "*" in directory:
+            return
+        for match in self._look_up(replace(word, text=parent_of(word.text)), NO_PLACE).matches:
+            software = (path for path in match.paths if self._scope.zone_of(path) is Zone.SOFTWARE)
+            files = (file for path in software for file in self._index.list_paths(path))
+            if paths := frozenset(file for file in files if matches_pattern(pattern, name_of(file))):
+                yield Match(f"{match.spelling}/{pattern}", paths, is_pattern=True, is_explicit=True)
 
     def _match_name(self, word: Word, files: Entries) -> Sequence[Match]:
         """Return the files with the base name of a word, unless its whole path names one after a leading variable."""
@@ -190,10 +204,6 @@ def _may_be_in_any_directory(word: Word, lookup: Lookup) -> bool:
     if not word.may_be_anywhere or lookup.is_file:
         return False
     return not lookup.is_directory or ("/" in word.text and not word.ends_as_directory)
-
-
-def _spells_system_directory(path: str) -> bool:
-    return any(f"/{directory}/" in f"/{path}" for directory in SYSTEM_DIRECTORIES)
 
 
 def _list_patterns(lines: Sequence[_MatchedLine]) -> list[Word]:

@@ -8,15 +8,17 @@ from enum import Enum, auto
 from agent.files.references.match.edge import Match
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.packages import is_package, is_package_index, may_be_script
+from agent.files.references.match.software import find_software, has_toolchain
 from agent.files.references.match.store_index import StoreIndex, iter_parents, join, parent_of
 
 MAX_SMALL_TREE = 1000
 """Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
-SYSTEM_DIRECTORIES = ("usr", "etc", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
+_SYSTEM_DIRECTORIES = ("usr", "etc", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
 """Where a root file system has the files of its packages."""
 _SITE_DIRECTORIES = ("usr/local", "var/lib/tftpboot")
 _LIBRARY_DIRECTORIES = ("site-packages", "dist-packages", "node_modules")
 """These count as the system's anywhere in a root, also below `opt`."""
+SHELL_SCRIPTS = (".sh", ".bash")
 _BOOT_FILE_ENDINGS = (".ks", ".pxe", ".ipxe", ".cfg", ".seed", ".preseed", ".ign", ".menu", "kickstart")
 
 
@@ -27,6 +29,8 @@ class Zone(Enum):
     """All that an edge leads to."""
     SYSTEM = auto()
     """Those that an explicit edge leads to. The thousands of texts of a system name nearly anything."""
+    SOFTWARE = auto()
+    """As `SYSTEM`, and all shell scripts that an edge leads to. Those are few, and may be the site's."""
     UNSEARCHED = auto()
     """Those that a certain path names."""
 
@@ -37,6 +41,11 @@ def is_boot_file(path: str) -> bool:
     if name in ("user-data", "vendor-data"):
         return True
     return name.endswith(_BOOT_FILE_ENDINGS) or directory.endswith("/pxelinux.cfg")
+
+
+def spells_system_directory(path: str) -> bool:
+    """Return whether a path or a pattern leads through a directory such as `usr` or `etc`."""
+    return any(f"/{directory}/" in f"/{path}" for directory in _SYSTEM_DIRECTORIES)
 
 
 class Scope:
@@ -51,18 +60,43 @@ class Scope:
         self.unsearched = set(unsearched)
         self._patterns = patterns
         self._roots = set(_find_root_file_systems(index))
+        self._configurations = {join(root, name) for root in self._roots for name in ("etc", "usr/local/etc")}
+        prefixes = (join(root, "usr/local") for root in self._roots)
+        self._shared_prefixes = tuple(f"{prefix}/" for prefix in prefixes if has_toolchain(index, prefix))
+        """Each `usr/local` in which installed programs are mixed with the site's scripts."""
         self._borders: dict[str, Zone] = {"": Zone.OPEN}
         """The directories at which a zone begins."""
         self._zones: dict[str, Zone] = {}
         for root in self._roots:
-            self._borders |= {join(root, name): Zone.SYSTEM for name in SYSTEM_DIRECTORIES}
+            self._borders |= {join(root, name): Zone.SYSTEM for name in _SYSTEM_DIRECTORIES}
             self._borders |= {join(root, name): Zone.OPEN for name in _SITE_DIRECTORIES}
         for name in _LIBRARY_DIRECTORIES:
             self._borders |= dict.fromkeys(filter(self.is_in_root, index.by_name.get(name, ())), Zone.SYSTEM)
+        for root in self._roots:
+            software = [path for path in find_software(index, root) if not self.is_installed(path)]
+            self._borders |= dict.fromkeys(software, Zone.SOFTWARE)
 
     def is_in_root(self, path: str) -> bool:
         """Return whether a path is in an unpacked root file system."""
         return not self._roots.isdisjoint(iter_parents(path))
+
+    def is_installed(self, path: str) -> bool:
+        """Return whether a file or a directory belongs to a system or to installed software."""
+        return self._find_built_in_zone(path) is not Zone.OPEN
+
+    def is_configuration(self, directory: str) -> bool:
+        """Return whether a directory is in `etc` or `usr/local/etc` of a root file system."""
+        if "etc" not in directory:
+            return False
+        return not self._configurations.isdisjoint((directory, *iter_parents(directory)))
+
+    def is_software_link(self, link: str, target: str) -> bool:
+        """Return whether a link leads to a file of installed software, as `python3-config -> python3.12-config`."""
+        if target.endswith(SHELL_SCRIPTS) or is_boot_file(target):
+            return False
+        if self.zone_of(parent_of(target)) is Zone.SOFTWARE:
+            return True
+        return link.startswith(self._shared_prefixes) and parent_of(link) == parent_of(target)
 
     def zone_of(self, directory: str) -> Zone:
         """Return the zone of the files in a directory."""
@@ -71,7 +105,7 @@ class Scope:
             if self._patterns and self.unsearched.isdisjoint(above):
                 matched = [path for path in above if path and self._patterns.match([path])]
                 self.unsearched.update(matched[-1:])
-            nearest = next(self._borders[path] for path in above if path in self._borders)
+            nearest = self._find_built_in_zone(directory)
             self._zones[directory] = nearest if self.unsearched.isdisjoint(above) else Zone.UNSEARCHED
         return self._zones[directory]
 
@@ -80,19 +114,30 @@ class Scope:
         is_named = match.is_explicit and path in match.paths
         if is_package(path) and not (is_named and may_be_script(path)):
             return False
-        if path in self.unsearched:
-            return False
-        if self._patterns and self._patterns.match_file(path):
-            self.unsearched.add(path)
+        if self._is_unsearched_file(path):
             return False
         zone = self.zone_of(parent_of(path))
         if is_boot_file(path):
             return True
         if zone is Zone.UNSEARCHED:
             return match.is_certain and path in match.paths
-        if zone is Zone.SYSTEM:
+        if zone is Zone.SYSTEM or (zone is Zone.SOFTWARE and not path.endswith(SHELL_SCRIPTS)):
             return match.is_explicit
         return is_named or not is_package_index(path)
+
+    def may_read_locations(self, path: str) -> bool:
+        """Return whether a file may be searched for network locations."""
+        if is_package(path) or self._is_unsearched_file(path):
+            return False
+        return self.zone_of(parent_of(path)) is not Zone.UNSEARCHED
+
+    def _find_built_in_zone(self, directory: str) -> Zone:
+        return next(self._borders[path] for path in (directory, *iter_parents(directory)) if path in self._borders)
+
+    def _is_unsearched_file(self, path: str) -> bool:
+        if self._patterns and self._patterns.match_file(path):
+            self.unsearched.add(path)
+        return path in self.unsearched
 
 
 def is_small_tree(index: StoreIndex, top: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.scope import is_boot_file
+from agent.files.references.match.scope import Scope, is_boot_file, spells_system_directory
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
 from agent.files.wire import FileReferrer
@@ -22,6 +23,8 @@ KEEP = "keep"
 """`kind` of a root that is a pattern of one of these keys."""
 MAX_UNSEARCHED_FILES = 200_000
 """A scan lists so many files of unsearched directories, and after that only their boot files."""
+MAX_KEPT_SYSTEM_FILES = 100
+"""If a pattern such as `*.py` matches more files of systems and their software, only their network locations count."""
 
 
 class Protection(NamedTuple):
@@ -118,6 +121,23 @@ def find_unsearched(index: StoreIndex, unsearched: KeepPatterns) -> dict[str, st
                 yield from (path for path in index.files.get(directory, ()) if not is_package(path))
 
     return found | {path: pattern for path in iter_files() if (pattern := unsearched.match_file(path))}
+
+
+def divide_kept(index: StoreIndex, scope: Scope, kept: Mapping[str, Protection]) -> tuple[set[str], set[str]]:
+    """Return the kept paths that count as explicit edges, and the files of which only network locations count."""
+    explicit = {path for path, protection in kept.items() if "*" not in protection.pattern}
+    files = set[str]()
+    for path in kept.keys() - explicit:
+        checkpoint(path)
+        if not scope.is_installed(path):
+            continue
+        if spells_system_directory(f"{kept[path].pattern}/"):
+            explicit.add(path)
+        elif path not in index.subdirectories:
+            files.add(path)
+    counts = Counter(kept[path] for path in files)
+    explicit.update(path for path in files if counts[kept[path]] <= MAX_KEPT_SYSTEM_FILES)
+    return explicit, files - explicit
 
 
 def match_files(

@@ -16,6 +16,7 @@ from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion, T
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import BudgetExceeded, checkpoint
 from agent.files.references.match.scope import is_boot_file
+from agent.files.references.words.locations import scan_locations
 from agent.files.references.words.scanner import TextScanner, TextTooLarge
 from agent.files.references.words.word import Line, Scan, Word
 
@@ -56,6 +57,8 @@ class Quota(Enum):
     """A guess or `[files] keep`. There the doctor warns."""
     SMALL_TREE = auto()
     """Only a small tree. There the answer names the text."""
+    LOCATIONS = auto()
+    """As a small tree, but only the network locations of the text are scanned and counted."""
 
 
 class _Known(NamedTuple):
@@ -133,13 +136,17 @@ class TextReader:
             Quota.CERTAIN: _Usage(MAX_TOTAL_SIZE, MAX_SCRIPT_SIZE),
             Quota.GUESS: _Usage(MAX_TOTAL_SIZE, MAX_FILE_SIZE),
             Quota.SMALL_TREE: _Usage(MAX_SMALL_TREES_SIZE, MAX_SCRIPT_SIZE),
+            Quota.LOCATIONS: _Usage(MAX_SMALL_TREES_SIZE, MAX_SCRIPT_SIZE),
         }
 
     async def read(self, paths: Sequence[str], quota: Quota) -> dict[str, Content]:
         """Return the content of each path. Raises Unavailable after an I/O error, and as `Quota` says."""
         contents: dict[str, Content] = dict.fromkeys(paths, Unread.LOST)
         for batch in batches(paths):
-            for files in _split_by_size(await self._store.stat_versions(batch)):
+            versions = await self._store.stat_versions(batch)
+            if quota is Quota.LOCATIONS:
+                versions = {path: _version_for_locations(file) for path, file in versions.items()}
+            for files in _split_by_size(versions):
                 if all(_is_small(size) or version in self._cache.known for size, version in files.values()):
                     contents |= await self._read_files(files, quota)
                 else:
@@ -216,7 +223,7 @@ class TextReader:
             return Unread.UNREADABLE
         usage = self._usage[quota]
         content: Content = Unread.OVER_LIMIT
-        if known := _scan_text(found, usage):
+        if known := _scan_text(found, usage, quota):
             if version is not None:
                 self._cache.known[version] = known
                 self.versions.add(version)
@@ -235,7 +242,15 @@ def _choose_quota(path: str, size: int | None, quota: Quota) -> Quota:
     return Quota.GUESS if quota is Quota.CERTAIN and not is_script else quota
 
 
-def _scan_text(found: _Known | Unread | str, usage: _Usage) -> _Known | None:
+def _version_for_locations(file: FileVersion) -> FileVersion:
+    """Return another version, so that the cache never gives the locations of a text in place of all its words."""
+    size, version = file
+    if version is None:
+        return file
+    return size, hash((version, Quota.LOCATIONS))
+
+
+def _scan_text(found: _Known | Unread | str, usage: _Usage, quota: Quota) -> _Known | None:
     """Return None if other texts have left no room. That says nothing about this file, so it is not remembered."""
     if isinstance(found, _Known):
         return found
@@ -245,6 +260,9 @@ def _scan_text(found: _Known | Unread | str, usage: _Usage) -> _Known | None:
         return _Known(Unread.EMPTY)
     if usage.is_exceeded:
         return None
+    if quota is Quota.LOCATIONS:
+        scan = scan_locations(found)
+        return _Known(scan, sum(len(word.text) for line in scan.lines for word in line))
     try:
         return _Known(usage.scanner.scan(found, MAX_WORDS), len(found))
     except TextTooLarge:

@@ -44,7 +44,7 @@ _WHOLE_URL = re.compile(
 """In quotes or not. Without quotes, the last group is missing if something is appended to the URL. To fail there would
 make the search start again at each further URL in the same word, and take quadratic time."""
 _FIXED_PATH = re.compile(r"[\w%+~:/. -]*[^\W_]/?")
-_NFS = re.compile(r"\bnfs4?:(?:[\w=,]*:)?([\w.-]+):(?=/)")
+NFS_ORIGIN = re.compile(r"\bnfs4?:(?:[\w=,]*:)?([\w.-]+):(?=/)")
 """How dracut and Anaconda write such a URL."""
 _QUOTED_NAME = re.compile(r"""(?<![^\s=(])(["'])([\w./+-]++(?: [\w./+-]++){1,5})\1""")
 _DIRECTORY_OPTION = re.compile(r"(?:dir|path)=([\w.-]+)(?!\S)")
@@ -149,11 +149,11 @@ class TextScanner:
             if count <= MAX_NUMBERED_LINES and length <= _MAX_NUMBERED_LENGTH:
                 words.add_line(number, *self._share_line(written))
             else:
-                words.add_new_words(number, *_scan_line(written))
+                words.add_new_words(number, *scan_line(written))
 
     def _share_line(self, written: str) -> tuple[Line, tuple[str, ...]]:
         if written not in self._lines:
-            line, images = _scan_line(written)
+            line, images = scan_line(written)
             self._lines[written] = tuple(self._words.setdefault(word, word) for word in line), images
         return self._lines[written]
 
@@ -210,7 +210,7 @@ def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
         yield number, line
 
 
-def _scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
+def scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
     """Return the words of a line, each in its most certain use, and the keys of its images."""
     words: dict[tuple[str, str | None], Word] = {}
     images = set[str]()
@@ -225,7 +225,7 @@ def _scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
 
 def _iter_words(line: str, images: set[str]) -> Iterator[Word]:
     """Yield the words of a line, the most certain first, and add the keys of its images."""
-    line = _YUM_DIRECTORY.sub(r"\g<0>/", _NFS.sub(r"nfs://\1", _BACKUP_COPY.sub(r"\1", line)))
+    line = _YUM_DIRECTORY.sub(r"\g<0>/", NFS_ORIGIN.sub(r"nfs://\1", _BACKUP_COPY.sub(r"\1", line)))
     code, *comments = split_comment(line)
     if is_checksum_line(code):  # The list has all files of a release, whether or not anybody fetches them.
         comments.append(code)

@@ -1,0 +1,62 @@
+"""Finds the software that a site has installed into a root file system, among the site's own scripts. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from agent.files.references.match.store_index import StoreIndex, join, name_of, parent_of
+
+MAX_SITE_SOURCES = 100
+"""A directory tree with more source files is installed software."""
+_HEADERS = (".h", ".hh", ".hpp", ".hxx", ".cuh")
+_SOURCES = (
+    *_HEADERS,
+    *(".c", ".cc", ".cpp", ".cu", ".f", ".f90", ".F90", ".go", ".rs", ".java", ".cmake", ".m4"),
+    *(".py", ".pyi", ".pl", ".pm", ".rb", ".tcl", ".js", ".ts", ".php", ".jl", ".R", ".m", ".el", ".vim", ".eb"),
+    *(".html", ".pod", ".rst", ".tex", ".sty", ".msg"),
+)
+_LIBRARY_PARENTS = ("lib", "lib64", "libexec", "share", "src")
+"""Each subdirectory of these belongs to one program."""
+_SHARED = (*_LIBRARY_PARENTS, "bin", "sbin", "etc", "opt", "usr", "local", "home", "root", "srv", "var")
+"""Programs and the site share these directories."""
+_KNOWN_DIRECTORY = re.compile(
+    r"/(?:share/(?:doc|man|info|locale|terminfo|zoneinfo|aclocal|vim|emacs|gdb)"
+    r"|(?:lib|lib64|libexec|share)/(?:cmake|pkgconfig|gcc|clang|icu|i?tcl|tk|tdbc[a-z]*)[-\d.]*"
+    r"|\w+(?:-\w+)?-linux-gnu|ssl/misc|conda-meta|condabin|etc/conda)\Z"
+)
+"""Manuals, data and the parts of toolchains, which have too few sources to be counted."""
+_TOOLCHAIN = re.compile(r"(?:python|pypy|perl|ruby|node|julia|java|go|rustc|gcc|clang|nvcc|cmake|tclsh|R)[-\d.]*")
+
+
+def find_software(index: StoreIndex, root: str) -> Iterator[str]:
+    """Yield the directories of a root that hold only installed software. They may be nested."""
+    total: dict[str, int] = {}
+    unclaimed: dict[str, int] = {}
+    # From the bottom up, so that a library in `opt/site/vendor` does not turn `opt/site` into software.
+    for directory in reversed(list(index.walk(root))):
+        children = index.subdirectories[directory]
+        own = sum(path.endswith(_SOURCES) for path in index.files.get(directory, ()))
+        total[directory] = own + sum(total[child] for child in children)
+        if directory == root or name_of(directory) in _SHARED:
+            continue
+        if name_of(parent_of(directory)) in _LIBRARY_PARENTS or has_toolchain(index, directory):
+            count = total[directory]
+        else:
+            count = own + sum(unclaimed.get(child, 0) for child in children)
+        if count > MAX_SITE_SOURCES or _has_known_layout(index, directory):
+            yield directory
+        else:
+            unclaimed[directory] = count
+
+
+def has_toolchain(index: StoreIndex, prefix: str) -> bool:
+    """Return whether an interpreter or a compiler is installed with this prefix. A link to one does not count."""
+    return any(_TOOLCHAIN.fullmatch(name_of(path)) for path in index.files.get(join(prefix, "bin"), ()))
+
+
+def _has_known_layout(index: StoreIndex, directory: str) -> bool:
+    """Return whether a directory has C headers, manuals and the like, or a conda environment."""
+    if name_of(directory) == "include":
+        return any(path.endswith(_HEADERS) for below in index.walk(directory) for path in index.files.get(below, ()))
+    return bool(_KNOWN_DIRECTORY.search(directory)) or join(directory, "conda-meta") in index.subdirectories

@@ -1,0 +1,63 @@
+"""Finds only the network locations in a text: URLs and `host:/path`. Pure.
+
+A node reaches the store over the network. The other words of its configuration are about its own files.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from agent.files.references.budget import checkpoint
+from agent.files.references.words.lines import iter_written_lines
+from agent.files.references.words.scanner import NFS_ORIGIN, scan_line
+from agent.files.references.words.word import Line, Scan
+
+_HINT = re.compile(r":[\\\"']?/|::\w|//\w")
+_START = r"""(?<![^\s"'=,@(>#])"""
+_HOST = r"(\w[\w.-]*+|\[[\w:.%]++\]|\$\w++|\$\{\w++\})"
+_REMOTE_PATH = re.compile(_START + _HOST + r"""(?:\(\d+\))?["']?:["']?/(?!/|[^\s:]*+:/)""")
+"""An automounter map may give a host a weight. A further `:/` means a list of local paths, as in `passwd`."""
+_COMPUTED_HOST = re.compile(r"(?:\$\([^()]*+\)|`[^`]*+`|\{\{[^{}]*+\}\}|\$\{\w++:-[^{}]*+\})(?=:/)")
+_RSYNC_MODULE = re.compile(_START + _HOST + r"::(?=\w)")
+_SMB_SHARE = re.compile(_START + "//" + _HOST + "/")
+_NOT_REMOTE = re.compile(r"|localhost|file|unix|\$\{?\w*(?:PATH|DIRS)\}?")
+
+
+def scan_locations(text: str) -> Scan:
+    """Return the paths of the network locations in a text, each with its host."""
+    numbers: dict[Line, int] = {}
+    images = set[str]()
+    for number, written in iter_written_lines(text):
+        checkpoint()
+        if not _HINT.search(written):
+            continue
+        rewritten = _rewrite_as_urls(written)
+        if "://" not in rewritten:
+            continue
+        words, keys = scan_line(rewritten.strip())
+        if line := tuple(word for word in words if not _NOT_REMOTE.fullmatch(word.host or "")):
+            numbers.setdefault(line, number)
+            images.update(keys)
+    return Scan(tuple(numbers), tuple(numbers.values()), frozenset(images))
+
+
+def has_new_words(scan: Scan, others: Iterable[Scan]) -> bool:
+    """Return whether a scan has a word that none of the others has."""
+    known = {word for other in others for line in other.lines for word in line}
+    return not all(map(known.issuperset, scan.lines))
+
+
+def _rewrite_as_urls(line: str) -> str:
+    line = _COMPUTED_HOST.sub("$host", line.replace("\\/", "/"))
+    line = _REMOTE_PATH.sub(_format_origin, NFS_ORIGIN.sub(r"nfs://\1", line))
+    if "rsync" in line:  # Elsewhere `a::b` is a name in Perl, C++ or apt.conf.
+        line = _RSYNC_MODULE.sub(_format_origin, line)
+    return _SMB_SHARE.sub(_format_origin, line)
+
+
+def _format_origin(found: re.Match[str]) -> str:
+    """Return the start of a URL on a host. Words have no scheme, so any will do."""
+    if _NOT_REMOTE.fullmatch(found[1]):
+        return found[0]
+    return f" nfs://{found[1]}/"
