@@ -7,16 +7,27 @@ from __future__ import annotations
 
 from posixpath import basename, dirname, join, normpath
 
-from tests.files.laws.sites import FIELDS
+from tests.files.laws.sites import ETC, FIELDS, NETWORK_PREFIXES, ROOT
 
 
 def find_needed(site):
     """Return the files to which a chain of words leads from a field."""
     reached = list(FIELDS)
+    if ROOT in site.large_trees:
+        reached += _find_needed_by_root(site)
     for place in reached:
         for word in site.words_in(place):
             reached.extend(_find_meant(site, word).difference(reached))
     return set(reached).difference(FIELDS)
+
+
+def _find_needed_by_root(site):
+    """Return the targets of a booted root's links, and the files at the network locations in its `etc`."""
+    needed = {target for link, target in site.links if link.startswith(f"{ROOT}/")}
+    for word in site.words:
+        if word.place.startswith(f"{ETC}/") and word.prefix in NETWORK_PREFIXES:
+            needed |= _find_meant(site, word)
+    return needed
 
 
 def _find_meant(site, word):

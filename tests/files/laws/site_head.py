@@ -85,7 +85,7 @@ class SiteHead:
             # Two versions within one tick of the kernel's clock must differ in their times.
             os.utime(put(self.store, name, content), (0, next(self._times)))
         for link, target in site.links:
-            (self.store / link).parent.mkdir(exist_ok=True)
+            (self.store / link).parent.mkdir(parents=True, exist_ok=True)
             (self.store / link).symlink_to(relpath(f"/{target}", f"/{dirname(link)}"))
         put(self.store, _JUNK)
         self._site = site

@@ -22,7 +22,11 @@ PREFIXES = (*URL_PREFIXES, "", "/", f"{STORE}/", "nfs:192.0.2.1:/", "${base}/", 
 
 MIRROR = "site"
 ROOT = "roots/compute"
-DIRECTORIES = ("", "el9", "site", "site/el9", "site/post", f"{ROOT}/usr/local/sbin")
+ETC = f"{ROOT}/etc"
+SITE_DIRECTORIES = (f"{ROOT}/usr/local/sbin", f"{ROOT}/opt/site/lib")
+"""Where a site has its own scripts in a root."""
+DIRECTORIES = ("", "el9", "site", "site/el9", "site/post", *SITE_DIRECTORIES)
+NETWORK_PREFIXES = (*(prefix for prefix in PREFIXES if prefix.startswith(("http", "nfs"))), "192.0.2.1:/")
 TEXTS = ("node.ks", "gpu.sh", "menu.ipxe", "firstboot")
 IMAGES = ("root.img", "mlx.iso", "vmlinuz")
 
@@ -109,6 +113,21 @@ def sites(draw, min_texts=0):
     site = site.plus(words=draw(st.lists(words(site), max_size=3)))
     tree = draw(st.sampled_from([None, None, None, None, MIRROR, ROOT]))
     return with_large_tree(site, tree) if tree else site
+
+
+@st.composite
+def sites_with_root(draw):
+    """A site that boots a root. A text in its `etc`, and a script that only a link leads to, name further files."""
+    site = with_large_tree(draw(sites()), ROOT)
+    settings = join(ETC, draw(st.sampled_from(["auto.apps", "yum.repos.d/site.repo"])))
+    stray = draw(words(site, settings))
+    script = join(draw(st.sampled_from(["scripts", *SITE_DIRECTORIES])), "prolog")
+    link = join(ROOT, draw(st.sampled_from(["etc/cron.d", "usr/bin", "usr/local/bin", "opt"])), "hook")
+    download = draw(paths(["download.img"]))
+    tool = draw(paths(["tool.img"]))
+    site = replace(site.plus([settings, script, download, tool]), links=(*site.links, (link, script)))
+    location = Word(settings, draw(st.sampled_from(NETWORK_PREFIXES)), download)
+    return site.plus(words=[location, draw(words(site, script, tool)), stray])
 
 
 def with_large_tree(site, tree):

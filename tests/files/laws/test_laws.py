@@ -30,6 +30,7 @@ from tests.files.laws.sites import (
     Word,
     paths,
     sites,
+    sites_with_root,
     with_large_tree,
     words,
 )
@@ -80,6 +81,14 @@ def head(tmp_path_factory):
 @example(with_large_tree(with_script(f"{ROOT}/usr/local/sbin/firstboot", "usr/local/sbin/firstboot"), ROOT))
 def test_1_a_file_whose_name_ends_a_reached_path_is_not_unused(head, site):
     assert not head.first_search(site) & find_needed(site)
+
+
+@tries(10)
+@given(sites_with_root())
+def test_1_holds_for_the_links_and_the_network_locations_of_a_root(head, site):
+    first = head.first_search(site)
+    assert not first & find_needed(site)
+    assert head.search() == first
 
 
 @tries(5)
@@ -136,7 +145,7 @@ def test_3_a_failed_read_lists_no_further_file_and_leaves_no_trace(head, site_an
 
 
 @tries(5)
-@given(sites(), st.data())
+@given(sites() | sites_with_root(), st.data())
 def test_4_a_further_reference_makes_no_file_unused(head, site, data):
     word = data.draw(words(site))
     assert head.first_search(site.plus(words=[word])) <= head.first_search(site)
