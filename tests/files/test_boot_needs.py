@@ -16,6 +16,7 @@ from agent.copies.local.named_files import list_named_files
 from agent.files.boot_needs import BootNeeds
 from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
+from tests.files.small_store import make_site
 from tests.support.agents.image_site import ImageSite, image_site
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
@@ -109,6 +110,43 @@ async def test_the_urls_in_a_chain_of_text_files_are_needed(site: ImageSite) -> 
     }.items():
         (site.store / "el 9/next.ipxe").write_text(text)
         assert await details(site) == ([f"boot names {lack}"] if lack else []), text
+
+
+async def test_only_the_urls_of_boot_configurations_and_of_their_repositories_are_checked(site: ImageSite) -> None:
+    gone = "http://head1/store/gone.img"
+    (site.store / "image.txt").write_text(gone)
+    (site.store / "repo.txt").write_text(gone)
+    (site.store.parent / "outside.ks").write_text(gone)
+    (site.store / "link.ks").symlink_to(site.store.parent / "outside.ks")
+    (site.store / "node.ks").write_text("http://head1/store/lost.img")
+    await site.add_image("text", content={"filename": "image.txt"})
+    await site.objects[Kind.REPO].create({"name": "os", "iso": {"filename": "repo.txt"}})
+    urls = ["api/v1/repo/os", "store/link.ks", "store/node.ks"]
+    await site.add_bootconfig("boot", image="text", cmdline=" ".join(f"http://head1/{url}" for url in urls))
+    assert await details(site) == ["boot names lost.img in node.ks, which is not in this head's store"]
+    await site.references.search()
+    (site.store / "node.ks").write_text("")
+    assert "lost.img" not in str(await details(site))
+
+
+async def test_the_url_of_an_object_names_no_path_in_the_store(site: ImageSite) -> None:
+    await site.objects[Kind.REPO].create({"name": "os", "urls": ["https://example.org/os"]})
+    urls = ["image/whole.img", "image/whole/content", "api/v1/repo/os/iso"]
+    await site.add_bootconfig("boot", cmdline=" ".join(f"http://head1/{url}" for url in urls))
+    assert await details(site) == ["boot names repository os, which has no iso"]
+
+
+async def test_the_store_is_preferred_to_an_alias_that_starts_alike(site: ImageSite) -> None:
+    urls = [f"/{site.store.parts[1]}/whole.img", f"{site.store}/gone.img", "/pub/el%209", "/pub/other.img"]
+    await site.add_bootconfig("boot", cmdline=" ".join(f"http://head1{url}" for url in urls))
+    assert await details(site) == ["boot names gone.img, which is not in this head's store"]
+
+
+async def test_the_check_is_incomplete_while_the_objects_are_unknown() -> None:
+    setup = make_site("text")
+    setup.references.away = "the database is away"
+    result = await BootNeeds(setup.store, setup.all_references, Path("/store"), lambda: False).examine()
+    assert not result.is_complete
 
 
 async def test_a_namesake_does_not_stand_in_for_the_file_of_a_url(site: ImageSite) -> None:
