@@ -82,17 +82,20 @@ async def _examine_scan(disks: Disks, files: FileService, platform: PlatformObje
 async def _examine_keep_patterns(
     files: FileService, is_witness: Callable[[], bool], live: LiveConfig
 ) -> DoctorCheckResult:
-    """Report from the last search of the store. If `files.keep` has changed since then, try a new search."""
+    """Report from the last search of the store. If the patterns have changed since then, try a new search."""
     if is_witness():  # It has no files, but may have the configuration of the heads.
         return DoctorCheckResult([])
-    keep, totals = live.config.files.keep, files.totals
-    if keep and totals.keep != keep and totals.failure is None:
+    patterns = (live.config.files.keep, live.config.files.unsearched)
+    totals = files.totals
+    if any(patterns) and (totals.keep, totals.unsearched) != patterns and totals.failure is None:
         with contextlib.suppress(Unavailable, TimeoutError):  # The next periodic search has the time for a large store.
             async with asyncio.timeout(CHECK_TIMEOUT / 2):
                 await files.find_unused()
-    if totals.keep != keep:
-        return DoctorCheckResult([], is_complete=not keep)
-    return DoctorCheckResult(check_keep_patterns(totals.unmatched_keep))
+    if (totals.keep, totals.unsearched) != patterns:
+        return DoctorCheckResult([], is_complete=not any(patterns))
+    # A pattern in both keys would give two findings with one id.
+    others = [part for part in totals.unmatched_unsearched if part not in totals.unmatched_keep]
+    return DoctorCheckResult([*check_keep_patterns(totals.unmatched_keep), *check_keep_patterns(others, "unsearched")])
 
 
 async def _examine_platform(platform: PlatformClient, live: LiveConfig, clock: Clock) -> DoctorCheckResult:
@@ -220,9 +223,11 @@ def _format_names(filenames: Sequence[str]) -> str:
     return f"{join_some(sorted(filenames))} {'is' if len(filenames) == 1 else 'are'}"
 
 
-def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:
-    """Return a finding for each part of `files.keep` that matches no file."""
-    todo = Message("correct or remove it in [files] keep, then run `{}`", systemctl("reload", "clusterware-head-agent"))
+def check_keep_patterns(unmatched: Sequence[str], key: str = "keep") -> list[Finding]:
+    """Return a finding for each part of a key of `[files]` that matches no file."""
+    todo = Message(
+        "correct or remove it in [files] {}, then run `{}`", key, systemctl("reload", "clusterware-head-agent")
+    )
     return [
         warning("files to keep", part, "matches no file, so it protects nothing", todo, cause="pattern-unmatched")
         for part in unmatched

@@ -219,6 +219,8 @@ class UnusedMeta(Totals):
     """Directories that the agent cannot read, each with the reason."""
     unmatched_keep: list[str]
     """The patterns of `files.keep` that match no file."""
+    unmatched_unsearched: NotRequired[list[str]]
+    """Those of `files.unsearched`."""
     kept_groups: NotRequired[list[KeptGroup]]
     """All files that only guesses keep, by guess: at most 1000 groups, the largest first."""
     unread: NotRequired[list[UnreadText]]

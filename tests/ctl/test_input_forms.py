@@ -26,6 +26,7 @@ SETTINGS = """
 [Files]
 MIN_AGE = "1 second"  # short, for tests
 keep = rescue*; Rocky 9.iso, {store}/isos/kept.iso, live.img, memtset*
+unsearched = mirorr, memtset*
 [services]
 patterns = [httpd, chronyd, htpd]
 """
@@ -84,7 +85,7 @@ async def test_kept_files_stay_and_a_mistyped_pattern_is_shown_before_the_questi
         "old.iso",
         "isos/old.iso",
     }
-    assert await mistyped(daemon) == {"memtset*", "htpd"}
+    assert await mistyped(daemon) == {"memtset*", "mirorr", "htpd"}
     asked = await run(daemon, "files", "rm", "--force")
     assert "`memtset*` of [files] keep matches no file" in asked.stdout + asked.stderr
     assert (daemon.config.parent / "store/old.iso").exists()
@@ -145,4 +146,4 @@ async def test_config_show_has_the_values_in_force_and_a_reload_changes_them(dae
     assert (written["in_force"], setting(written, "min_age")[0]) == (False, "2h")
     daemon.signal(signal.SIGHUP)
     await eventually(lambda: data(daemon, "config", "show"), lambda now: setting(now, "min_age")[0] == "2h")
-    await eventually(lambda: mistyped(daemon), lambda found: found == {"tpyo", "htpd"})
+    await eventually(lambda: mistyped(daemon), lambda found: found == {"tpyo", "mirorr", "htpd"})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from agent.ctl.images.kept_files import format_kept
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES, ScanFilter
@@ -159,3 +160,11 @@ async def test_the_key_keeps_all_that_it_may_mean_and_hides_only_what_it_does_me
     assert not await is_read(setup, f"{meant}/gpu.sh")
     assert await is_read(setup, f"{other}/gpu.sh")
     assert await setup.unused() == []
+
+
+async def test_a_pattern_that_matches_nothing_is_named():
+    setup = make_site("text", "mirrors/conda/a-1.conda")
+    setup.set(unsearched=("mirror/conda", "/store/conda", "mirrors", "mirrors/conda", "*.conda"))
+    meta = (await setup.service.find_unused()).meta
+    assert meta["unmatched_unsearched"] == ["mirror/conda", "/store/conda"]
+    assert "`mirror/conda` of [files] unsearched matches no file" in repr(format_kept(meta))

@@ -19,6 +19,7 @@ def format_kept(meta: UnusedMeta, *, named: bool = False) -> list[Line]:
     patterns = meta["unmatched_keep"]
     warnings: list[Line] = [
         *(f"Warning: `{pattern}` of [files] keep matches no file, so it protects nothing." for pattern in patterns),
+        *(f"Warning: `{part}` of [files] unsearched matches no file." for part in meta.get("unmatched_unsearched", [])),
         *map(_format_unread, meta.get("unread", [])[:_MAX_REASONS]),
         *format_unasked(meta.get("unasked", [])),
     ]

@@ -139,6 +139,8 @@ class Graph:
     """For each directory that an edge names."""
     unsearched: Collection[str] = ()
     """The directories and files that `[files] unsearched` matches."""
+    unmatched_unsearched: Sequence[str] = ()
+    """The parts of that key that match nothing."""
     private_directories: Collection[str] = ()
     """The directories in root file systems that the agent may not read, such as `root` and `etc/credstore`."""
     skipped_texts: dict[str, Unread] = field(default_factory=dict)

@@ -23,7 +23,7 @@ from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.matcher import Matcher
 from agent.files.references.match.scope import Scope
 from agent.files.references.match.store_index import StoreIndex, name_of
-from agent.files.references.roots.configured import Protection, divide_kept, find_kept, find_unsearched
+from agent.files.references.roots.configured import Protection, divide_kept, find_kept, find_unsearched, list_unmatched
 from agent.files.references.roots.fields import ObjectKey, key_of, scan_objects, scan_released, select_booted
 from agent.files.references.texts.memory import KnownText, TextMemory
 from agent.files.references.texts.other_heads import Hosts
@@ -100,6 +100,9 @@ class GraphBuilder:
         await walk.follow_small_trees()
         await walk.read_checksum_lists()
         graph.roots |= await asyncio.to_thread(_list_small_tree_roots, graph, kept)
+        if inputs.unsearched:
+            known = [*graph.unsearched, *unscanned]
+            graph.unmatched_unsearched = await asyncio.to_thread(list_unmatched, index, inputs.unsearched, known)
         unread = list_unread(walk)
         origins = await asyncio.to_thread(lambda: {path: self._find_origin(graph, path) for path in walk.unread})
 

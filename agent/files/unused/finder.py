@@ -65,6 +65,8 @@ class SearchResult:
     """The value of `files.keep` during the search."""
     unmatched_keep: list[str] = field(default_factory=list)
     """Its parts that match no file."""
+    unsearched: tuple[str, ...] = ()
+    """The value of `files.unsearched` at the start of the search."""
     guessed: GuessedFiles = field(default_factory=GuessedFiles)
     overruled: OverruledReferences = field(default_factory=OverruledReferences)
     is_partial: bool = False
@@ -106,6 +108,8 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         meta["unasked"] = list(search.references.unasked)
     if unsearched := search.references.graph.list_unsearched():
         meta["unsearched"] = list(map(escape_non_utf8, unsearched[:MAX_KEPT_LISTED]))
+    if unmatched := search.references.graph.unmatched_unsearched:
+        meta["unmatched_unsearched"] = list(unmatched)
     if dangling:
         meta["dangling"] = dangling[:MAX_KEPT_LISTED]
     return meta
@@ -132,6 +136,8 @@ class SearchTotals:
     skipped: Sequence[KeptFile] = ()
     keep: tuple[str, ...] = ()
     unmatched_keep: Sequence[str] = ()
+    unsearched: tuple[str, ...] = ()
+    unmatched_unsearched: Sequence[str] = ()
 
     def add(self, search: SearchResult) -> None:
         """Count a successful search."""
@@ -140,6 +146,8 @@ class SearchTotals:
         self.failure = None
         self.skipped = search.skipped
         self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
+        self.unsearched = search.unsearched
+        self.unmatched_unsearched = search.references.graph.unmatched_unsearched
         if search.is_partial:
             return
         self.last_success = search.started + search.duration
@@ -203,8 +211,11 @@ class UnusedFileFinder:
 
     async def _search(self, is_wanted: IsWanted | None, *, ask: bool) -> SearchResult:
         self._progress = Progress(0, 0, "scan the store")
+        unsearched = self._live.config.files.unsearched
         search = await self._references.search(ask=ask)
-        return await self._references.guard.run(partial(self._evaluate, search, is_wanted))
+        result = await self._references.guard.run(partial(self._evaluate, search, is_wanted))
+        result.unsearched = unsearched
+        return result
 
     async def _evaluate(self, search: ReferenceSearch, is_wanted: IsWanted | None) -> SearchResult:
         unreferenced, guessed = await asyncio.to_thread(search.divide)

@@ -123,6 +123,13 @@ def find_unsearched(index: StoreIndex, unsearched: KeepPatterns) -> dict[str, st
     return found | {path: pattern for path in iter_files() if (pattern := unsearched.match_file(path))}
 
 
+def list_unmatched(index: StoreIndex, unsearched: KeepPatterns, known: Iterable[str]) -> list[str]:
+    """Return the parts of `unsearched` that match nothing in the index, and none of the `known` paths."""
+    links = unsearched.select_links(index.links)
+    paths = chain(known, index.iter_paths())
+    return unsearched.strict.unmatched(alias for path in paths for alias in add_aliases([path], links))
+
+
 def divide_kept(index: StoreIndex, scope: Scope, kept: Mapping[str, Protection]) -> tuple[set[str], set[str]]:
     """Return the kept paths that count as explicit edges, and the files of which only network locations count."""
     explicit = {path for path, protection in kept.items() if "*" not in protection.pattern}
