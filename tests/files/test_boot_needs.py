@@ -151,7 +151,7 @@ async def test_the_check_is_incomplete_while_the_objects_are_unknown() -> None:
 
 async def test_a_namesake_does_not_stand_in_for_the_file_of_a_url(site: ImageSite) -> None:
     site.write("store/inner.img")
-    urls = ["pxe/whole.img", "pxe/store/inner.img", "pxe/el8/whole.img", "store/el7/whole.img"]
+    urls = ["pxe/whole.img", "pxe/store/inner.img", "store/inner.img", "pxe/el8/whole.img", "store/el7/whole.img"]
     await site.add_bootconfig("boot", cmdline=" ".join(f"http://head1/{url}" for url in urls))
     lacks = [f"boot names {name}/whole.img, which is not in this head's store" for name in ("el7", "el8")]
     assert await details(site) == [join_some(lacks)]

@@ -153,6 +153,7 @@ async def test_installed_software_is_read_only_by_its_path(software, path):
         (sources("opt/site", count=MAX_SITE_SOURCES - 1), "opt/site/gpu.py"),
         (sources("opt/site"), "opt/site/gpu.sh"),
         ({}, "opt/site/include/gpu.py"),
+        ({"opt/site/plugin.h": ""}, "opt/site/gpu.py"),
     ],
 )
 async def test_the_scripts_of_the_site_beside_software_are_read(others, path):
