@@ -25,7 +25,7 @@ liveimg --url=http://head/live/compute.squashfs
 %end
 """
 SCRIPT = "#!/bin/sh\ncurl -O http://head/mofed/mlx.iso\n"
-NEEDED = ("k0", "i0", "live/compute.squashfs", "mofed/mlx.iso")
+NEEDED = ("k0", "i0", "live/compute.squashfs", "mofed/mlx.iso", "apps/solver.sif")
 JUNK = {"attic/el7.iso", "attic/el7.tar.gz", "live/retired.squashfs"}
 
 
@@ -54,6 +54,7 @@ def test_each_head_lists_and_removes_only_its_unused_files(site):
     exporter.run("mkdir", place(exporter, "roots"))
     exporter.run("cp", "--archive", str(DEBIAN), place(exporter, ROOT), timeout=300)
     write(exporter, f"{ROOT}/usr/local/sbin/install-drivers", content=SCRIPT)
+    write(exporter, f"{ROOT}/etc/auto.apps", content="* head:/export/apps/&\n")
     write(exporter, "kickstarts/node.ks", content=KICKSTART)
     for head in site.heads:
         write(head, *NEEDED, *JUNK)
