@@ -10,7 +10,7 @@ async def test_each_file_that_a_text_names_is_listed_with_the_strength_of_its_ch
     text = f"{URL}/a.img {URL}/repo/ {URL}/ks/node.ks $name.iso\n# a.img post.sh"
     setup = make_site(text, "a.img", "b.iso", "repo/a.rpm", "z.img")
     setup.store.put("post.sh", f"{URL}/z.img".encode())
-    uses = await setup.all_references.uses()
+    uses = await setup.all_references.iter_all_uses()
     assert [(use.filename, use.guess) for use in uses] == [("a.img", False), ("post.sh", True), ("z.img", True)]
 
 

@@ -66,7 +66,8 @@ def test_a_stopped_head_is_down_at_once() -> None:
 def test_a_restarting_head_keeps_its_state_for_a_while(state: HeadState) -> None:
     for silence, expected in ((RESTART_TIMEOUT - 0.1, state), (RESTART_TIMEOUT, DOWN)):
         heard = NOW - silence
-        peer = MonitoredPeer("peer", 0.0, state=state, last_heard=heard, stopped_at=heard, last_heartbeat=RESTARTING)
+        peer = MonitoredPeer("peer", 0.0, state=state)
+        peer.receive(RESTARTING, heard)
         assert next_state(peer, NOW, ATTENTIVE, TIMEOUTS) is expected
 
 

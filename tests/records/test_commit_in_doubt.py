@@ -56,18 +56,17 @@ async def test_an_upload_keeps_its_file_and_its_mark_until_a_later_commit_is_syn
     traces = {"new.img", upload_traces.mark_name("new.img", sweeper.owner)}
     with failing_sync(site):
         await fail_commit(site)
-        with pytest.raises(Unavailable):
-            await sweeper.sweep()
+        assert not await sweeper.sweep()
     assert traces <= set(os.listdir(site.store))
     assert await sweeper.sweep()
     assert traces.isdisjoint(os.listdir(site.store))
 
 
-async def test_a_removal_waits_for_a_later_commit(site):
+async def test_a_removal_spares_the_files_of_a_failed_commit_until_a_later_one(site):
+    site.write("old.img")
     with failing_sync(site):
         await fail_commit(site)
-        with pytest.raises(Unavailable):
-            await site.files.remove(force=True)
+        assert [file.filename for file in (await site.files.remove(force=True)).removed] == ["old.img"]
     assert [file.filename for file in (await site.files.remove(force=True)).removed] == ["new.img"]
 
 

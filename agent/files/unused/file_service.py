@@ -160,6 +160,7 @@ class FileService:
             try:
                 async with self._maintenance_lock.hold("remove unused files") as lock:
                     await self._store.prepare_removal()
+                    await self._maintenance_lock.settle_commits()  # The search keeps the files of unsettled ones.
                     search = await self._search(filenames, modified or {}, overrule=overrule)
                     refusal = _safety_refusal(search)
                     if refusal and not force:
