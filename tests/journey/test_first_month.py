@@ -448,6 +448,7 @@ class Month:
             self.join(head, she.runs("cw-headctl token --join", one), "--force")
         self.settle(one, two, three)
         assert names(three, "images") == images
+        assert f"{STATE}/backups/" in she.types("cw-headctl database backup")
 
     def upgrade_and_remove(self, page: Page) -> None:
         she = self.she
