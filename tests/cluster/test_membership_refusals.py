@@ -463,6 +463,8 @@ async def test_a_join_to_a_cluster_from_before_this_head_needs_force(member, has
     member.inviting.cluster = CLUSTER
     member.inviting.evidence = Evidence.NEVER_JOINED
     assert await member.refusal(member.manager.join(INVITATION)) == "has-objects"
+    with pytest.raises(Conflict, match="has gone back to a time before this head joined"):
+        await member.manager.join(INVITATION)
     assert [(await member.manager.join(FORCED)).backup] == await member.backups.list_backups()
 
 
