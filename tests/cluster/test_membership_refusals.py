@@ -18,6 +18,7 @@ from agent.base.errors import AgentError, Conflict, Forbidden, PreconditionFaile
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinResponse
 from agent.cluster.lifecycle.manager import MembershipManager
+from agent.cluster.lifecycle.stalled_leave import wait_until_stalled
 from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.config.mode import DEV_ADDRESS
 from agent.heads.wire import RecordSource
@@ -499,6 +500,18 @@ async def test_a_stalled_leave_names_the_silent_head_and_goes_on(tmp_path):
             await leaving
         assert member.registry.state == "leaving"
     await wait_for(lambda: member.restarts)
+
+
+@without_waiting
+async def test_a_stalled_leave_blames_no_head_if_the_members_are_not_known(tmp_path):
+    async def list_members():
+        raise Unavailable("no answer")
+
+    member = Member(tmp_path, ETCD)
+    await member.load(ME, PEER, OTHER)
+    error = await wait_until_stalled(list_members, member.registry)
+    assert "this head cannot list the members of the database. Check that the agent runs on" in error.reason
+    assert (PEER in error.reason, OTHER in error.reason, ME in error.reason) == (True, True, False)
 
 
 async def test_a_head_that_cannot_leave_is_told_to_evict_the_one_that_has_departed(member):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
 from agent.base.advice import Message, ctl, head
@@ -25,9 +24,8 @@ async def wait_until_stalled(list_members: ListMembers, registry: HeadRegistry) 
     cause = Message("the other heads have not removed this one")
     for _ in range(MAX_CHECKS):
         await asyncio.sleep(STALL_INTERVAL)
-        if silent := await _find_silent(list_members, registry):
-            names = Message.join(", ", map(head, silent))
-            cause = Message("the database does not answer through {}. Check that the agent runs there", names)
+        if obstacle := await _find_obstacle(list_members, registry):
+            cause = obstacle
             break
     return TimedOut(
         Message(
@@ -36,9 +34,19 @@ async def wait_until_stalled(list_members: ListMembers, registry: HeadRegistry) 
     )
 
 
-async def _find_silent(list_members: ListMembers, registry: HeadRegistry) -> list[str]:
-    silent = set(registry.members.heads)
-    with contextlib.suppress(AgentError, TimeoutError):
+async def _find_obstacle(list_members: ListMembers, registry: HeadRegistry) -> Message | None:
+    """Return what keeps the leave from finishing. None if all other voters answer."""
+    try:
         async with asyncio.timeout(_MEMBERS_TIMEOUT):
-            silent = {one.head_uid for one in await list_members() if one.is_voter and not one.healthy}
-    return sorted(silent - {registry.self_uid})
+            members = await list_members()
+    except (AgentError, TimeoutError):
+        others = _join_heads(set(registry.members.heads) - {registry.self_uid})
+        return Message("this head cannot list the members of the database. Check that the agent runs on {}", others)
+    silent = {member.head_uid for member in members if member.is_voter and not member.healthy} - {registry.self_uid}
+    if not silent:
+        return None
+    return Message("the database does not answer through {}. Check that the agent runs there", _join_heads(silent))
+
+
+def _join_heads(uids: set[str]) -> Message:
+    return Message.join(", ", map(head, sorted(uids)))
