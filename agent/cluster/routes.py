@@ -92,7 +92,10 @@ async def add_head(request: RequestContext, join_server: JoinServer) -> Result[J
         raise Forbidden(f"only root may add a head, not uid {request.caller.uid}. Use sudo", code="root-only")
     body = await request.body_as(ADD_HEAD.body)
     request.audit_fields["head_uid"] = body.uid
-    return Result(await join_server.add_head(body, request.caller.claims))
+    before = join_server.describe_cluster().heads.get(body.uid)
+    cluster = await join_server.add_head(body, request.caller.claims)
+    request.record_outcome(changed=cluster.heads.get(body.uid) != before)
+    return Result(cluster)
 
 
 @Route(JOIN, RouteAccess.ROOT)
@@ -104,7 +107,9 @@ async def join(request: RequestContext, membership: MembershipManager) -> Result
         raise invalid_field("url", "must be the URL of a head of the cluster, such as https://10.0.0.1:52390")
     if "@" in body.url:
         raise invalid_field("url", "must not contain a user or password: the journal shows it, and the token suffices")
-    return Result(await membership.join(JoinParameters(**msgspec.structs.asdict(body))))
+    result = await membership.join(JoinParameters(**msgspec.structs.asdict(body)))
+    request.record_outcome(changed=not result.already)
+    return Result(result)
 
 
 @Route(JOIN_PROGRESS, RouteAccess.LOCAL)
@@ -116,7 +121,9 @@ async def show_join_progress(request: RequestContext, membership: MembershipMana
 @Route(ABORT_JOIN, RouteAccess.ROOT)
 async def abort_join(request: RequestContext, membership: MembershipManager) -> Result[bool]:
     """Abort a pending join."""
-    return Result(await membership.abort_join())
+    was_pending = await membership.abort_join()
+    request.record_outcome(changed=was_pending)
+    return Result(was_pending)
 
 
 @Route(LEAVE, RouteAccess.KNOWN_HEAD)
@@ -131,7 +138,9 @@ async def leave(
 @Route(FORM_CLUSTER, RouteAccess.ROOT)
 async def migrate(request: RequestContext, membership: MembershipManager) -> Result[MigrationResult]:
     """Form a cluster: move the records of a single head from SQLite to etcd. Writes a backup first."""
-    return Result(await membership.form_cluster())
+    result = await membership.form_cluster()
+    request.record_outcome(changed=result.backup is not None)
+    return Result(result)
 
 
 @Route(PLAN_RECOVERY, RouteAccess.ROOT)

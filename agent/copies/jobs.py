@@ -66,12 +66,14 @@ class CopyJob:
         finally:
             self._scope = None  # It cannot be rescheduled after its end.
 
-    def cancel(self) -> None:
-        """End the job early."""
-        if self._reason is None and not self.ended.is_set():
-            self._reason = "it was cancelled"
-            if self._scope is not None:
-                self._scope.reschedule(0)
+    def cancel(self) -> bool:
+        """End the job early. Returns False if it is already ending, or has ended."""
+        if self._reason is not None or self.ended.is_set():
+            return False
+        self._reason = "it was cancelled"
+        if self._scope is not None:
+            self._scope.reschedule(0)
+        return True
 
     def status(self, progress: ProgressOf) -> JobStatus:
         """Return the status."""
@@ -130,10 +132,9 @@ class CopyJobs:
                 await job.ended.wait()
         return job.status(self._progress)
 
-    async def cancel(self, job_id: str) -> JobStatus:
-        """End a job early, and return its status after a short wait. Raises NotFound."""
-        self._find(job_id).cancel()
-        return await self.status(job_id)
+    def cancel(self, job_id: str) -> bool:
+        """End a job early. Returns whether it was running. Raises NotFound."""
+        return self._find(job_id).cancel()
 
     def _find(self, job_id: str) -> CopyJob:
         if job_id not in self._jobs:

@@ -80,7 +80,9 @@ async def show_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]
 @Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD)
 async def cancel_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]:
     """Cancel a sync or a verification. A later sync resumes its transfer."""
-    return Result(await jobs.cancel(request.path_param("job")))
+    job_id = request.path_param("job")
+    request.record_outcome(changed=jobs.cancel(job_id))
+    return Result(await jobs.status(job_id))
 
 
 def routes(copies: CopyService, jobs: CopyJobs, spares: SpareFinder) -> list[Route]:

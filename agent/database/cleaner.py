@@ -121,15 +121,18 @@ class DatabaseCleaner:
                 reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
                 raise Conflict(reason, code="plan-changed", data=plan)
             state = _CleanState([], [])
+            is_finished = False
             try:
                 with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
                     await self._perform_all(plan.actions, state, lock)
+                is_finished = True
             except (Conflict, Unavailable) as err:
                 raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
             finally:
                 self.progress = None
-                if plan.actions:
-                    log.info("Database cleaned", performed=len(state.performed), skipped=len(state.skipped))
+                if state.performed or (plan.actions and is_finished):
+                    counts = {"performed": len(state.performed), "skipped": len(state.skipped)}
+                    log.info("Database cleaned", **counts, unfinished=None if is_finished else 1)
             return _clean_result(plan, state)
 
     async def _perform_all(self, actions: Sequence[CleanAction], state: _CleanState, lock: RenewableLock) -> None:

@@ -49,6 +49,7 @@ async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result[Cle
     """Clean the database. With `plan`, nothing is changed if the plan is no longer the same."""
     body = await request.body_as(CLEAN.body, optional=True)
     result = await cleaner.clean(body.plan)
+    request.record_outcome(changed=bool(result.performed), kept=len(result.skipped))
     if result.backup is not None and not request.caller.local:  # Only the Unix socket shows paths.
         result = replace(result, backup=replace(result.backup, path=""))
     return Result(result)
@@ -111,9 +112,11 @@ async def load_records(request: RequestContext, transfer: RecordTransfer) -> Res
     """Import objects from a document of GET /database/records. None is removed. Writes a backup first."""
     raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")
     body = await asyncio.to_thread(lambda: convert_body(parse_object(raw), LoadRequest))
-    return Result(
-        await (transfer.plan(body.saved) if request.flag("dry_run") else transfer.load(body.saved, body.plan))
-    )
+    if request.flag("dry_run"):
+        return Result(await transfer.plan(body.saved))
+    result = await transfer.load(body.saved, body.plan)
+    request.record_outcome(changed=result.backup is not None)
+    return Result(result)
 
 
 def routes(

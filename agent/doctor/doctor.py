@@ -155,7 +155,8 @@ class Doctor:
                 ignored = add_ignored(ignored, one, source, self._former_id(one) if self._former_id else None)
             await self._ignored.save(ignored)
         self._wake.set()
-        log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
+        if not finding.ignored:
+            log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
         return replace(finding, ignored=True), not finding.ignored
 
     async def unignore(self, finding_id: str) -> None:

@@ -51,6 +51,7 @@ async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Find
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
     finding, changed = await doctor.ignore(request.path_param("id"))
+    request.record_outcome(changed=changed)
     if not request.caller.local:
         (finding,) = redact_paths([finding])
     return Result(replace(finding, journal=()), meta=Changed(changed=changed))
@@ -67,6 +68,7 @@ async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result[st
 @Route(COLLECT_SUPPORT_FILES, RouteAccess.KNOWN_HEAD)
 async def collect_support_files(request: RequestContext, config_path: Path) -> Result[dict[str, str]]:
     """Collect this head's configuration and journal for support, by file name. Secrets are masked."""
+    request.record_outcome(changed=False)
     return Result(await JOURNAL_READER.run(support_data.collect_files, config_path))
 
 

@@ -103,6 +103,7 @@ async def _remove(
         removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
     meta = await asyncio.to_thread(lambda: removal.meta)
     request.audit_fields |= {"files": len(removal.removed), "bytes": meta["bytes"]}
+    request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=len(removal.kept))
     return Result(removal.removed, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
@@ -136,6 +137,7 @@ async def accept_empty(request: RequestContext, platform: PlatformObjects, live:
     if not live.config.files.platform_url:
         raise InvalidValue("files.platform_url is not set, so there is nothing to confirm", code="no-platform")
     changed = await platform.accept_empty(_KIND_BY_COLLECTION[body.kind])
+    request.record_outcome(changed=changed)
     return Result(body.kind, meta=Changed(changed=changed))
 
 
@@ -155,6 +157,8 @@ async def restore_files(
     body = await request.body_as(RESTORE_FILES.body)
     request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, body.filenames)
     restored, kept = await files.trash.restore(filenames, body.slot)
+    request.audit_fields["restored"] = [escape_non_utf8(file.filename) for file in restored]
+    request.record_outcome(changed=bool(restored), kept=len(kept))
     names = {file.filename for file in restored}
     others = [_trash_entry(file) for file in await files.trash.list_files() if file.filename in names]
     return _trash_result(restored, kept, other_copies=others)
@@ -177,6 +181,7 @@ async def delete_planned(request: RequestContext, files: FileService) -> Result[
 async def _empty(request: RequestContext, files: FileService, plan: Collection[tuple[str, str]] | None) -> Result:
     deleted, kept = await files.trash.empty(plan, force=request.flag("force"))
     request.audit_fields |= _totals(deleted)
+    request.record_outcome(changed=bool(deleted), kept=len(kept))
     return _trash_result(deleted, kept)
 
 

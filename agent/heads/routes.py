@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from agent.base.endpoint import Endpoint
@@ -24,7 +25,7 @@ from agent.heads.wire import (
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.record import Record
-from agent.records.record_schema import Guard, allow_change
+from agent.records.record_schema import Body, Guard, allow_change
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
@@ -102,10 +103,7 @@ async def read_head(request: RequestContext, heads: HeadService) -> Result:
 )
 async def patch_head(request: RequestContext, heads: HeadService) -> Result:
     """Change some fields of a head. null resets a field to its default."""
-    record = await heads.patch(
-        request.path_param("uid"), await request.body(), request.if_match, _select_guard(request)
-    )
-    return _head_result(heads, record)
+    return await _change_head(request, heads, heads.patch)
 
 
 @Route(
@@ -117,10 +115,7 @@ async def patch_head(request: RequestContext, heads: HeadService) -> Result:
 )
 async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     """Change all fields of a head."""
-    record = await heads.replace(
-        request.path_param("uid"), await request.body(), request.if_match, _select_guard(request)
-    )
-    return _head_result(heads, record)
+    return await _change_head(request, heads, heads.replace)
 
 
 @Route(BEGIN_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite")
@@ -154,8 +149,24 @@ def _without_ages(head: dict[str, Any], timeout: float) -> dict[str, Any]:
     return {**head, "last_seen": None, "heard_by": heard_by}
 
 
+async def _change_head(
+    request: RequestContext, heads: HeadService, save: Callable[[str, Body, int | None, Guard], Awaitable[Record]]
+) -> Result:
+    is_changed = False
+
+    def guard(old: Body, new: Body | None) -> None:  # It is called only for a body that differs.
+        nonlocal is_changed
+        is_changed = True
+        _select_guard(request)(old, new)
+
+    record = await save(request.path_param("uid"), await request.body(), request.if_match, guard)
+    request.record_outcome(changed=is_changed)
+    return _head_result(heads, record)
+
+
 async def _set_maintenance(request: RequestContext, heads: HeadService, seconds: float) -> Result:
     record, changed = await heads.set_maintenance(request.path_param("uid"), seconds)
+    request.record_outcome(changed=changed)
     return Result(Maintenance(record.uid, record.body.get("maintenance")), meta=Changed(changed=changed))
 
 

@@ -13,6 +13,7 @@ MAX_VALUE_LENGTH = 2048
 """Characters. Longer values are cut."""
 MAX_VALUES = 64
 """The maximum number of values from a list."""
+FILENAME_FACTS = ("filename", "restored")
 _MAX_SEARCHED = 2 * MAX_VALUE_LENGTH
 """Characters that are searched for secrets. It is more than is kept, because a secret may span the cut."""
 
@@ -63,5 +64,5 @@ def mask_message(message: Message) -> Message:
 
 
 def _mask_and_cut(key: str, text: str) -> str:
-    masked = mask_secrets(text[:_MAX_SEARCHED], is_filename=key == "filename")
+    masked = mask_secrets(text[:_MAX_SEARCHED], is_filename=key in FILENAME_FACTS)
     return masked if len(text) <= MAX_VALUE_LENGTH else f"{masked[:MAX_VALUE_LENGTH]}..."

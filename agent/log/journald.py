@@ -47,7 +47,7 @@ def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: s
 def build_message(event: str, facts: Mapping[str, Any]) -> str:
     """Return the line for a person. `facts` are sanitized."""
     declared = EVENTS.get(event)
-    return format_message(event, declared.select_templates(facts) if declared else (), facts)
+    return declared.format(event, facts) if declared else format_message(event, (), facts)
 
 
 def encode_datagram(fields: Iterable[tuple[str, str]]) -> bytes:

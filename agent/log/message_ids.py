@@ -4,7 +4,7 @@ Programs filter by these IDs, and the catalogs in systemd/ explain them. If you 
 ID. For a new event, run `systemd-id128 new`. Never use an ID again.
 """
 
-from agent.log.change_sentences import CHANGE_SENTENCES
+from agent.log.change_sentences import word_change
 from agent.log.sentence import Event
 from agent.log.service_events import SERVICE_EVENTS
 
@@ -35,7 +35,7 @@ EVENTS = {
         "e036cbe5da705df69beba9cb5a72bced", "{reason:text}"
     ),
     "Certificate of a client refused": Event("070e6a9a4815542893de15ac5afaa74c", "{reason:text}"),
-    "Change applied": Event("b44cf3280ead5fe6bfd6e041d991a7f6", _REQUEST, by_route=CHANGE_SENTENCES),
+    "Change applied": Event("b44cf3280ead5fe6bfd6e041d991a7f6", _REQUEST, reword=word_change),
     "Change of membership failed": Event("3f091c551f915099a3a54e35768c79ec", "{reason:text}"),
     "Change of membership was interrupted: the agent continues it": Event("e5030ef3a34a52629677a84e7584d0a2"),
     "Clean skipped an action": Event("0cd5e2976e8353ceb5c3dbf81340d586", "{kind} {object}: {reason:text}"),
@@ -59,7 +59,8 @@ EVENTS = {
     "Database cannot be used": Event("f7c57381de4c5e0595805436817e0b5f", "{reason:text}"),
     "Database cannot be written": Event("25b4854347c55980be5bcc38598978cc", "{reason:text}<; {effect:text}>"),
     "Database cleaned": Event(
-        "21827a86296d5dd5ad96433c34391f9d", "{performed:#action}<{skipped:if}, {skipped} skipped>"
+        "21827a86296d5dd5ad96433c34391f9d",
+        "{performed:#action}<{skipped:if}, {skipped} skipped><{unfinished:if}, not finished>",
     ),
     "Database confirmed by a quorum": Event("db6e08cbbf825249b87d72e28df9117f", ""),
     "Database created": Event("8a7da8331d5d5faeb386a27ca6afa762", "{file}"),

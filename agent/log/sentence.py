@@ -24,13 +24,13 @@ so it must be a constant.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from agent.base.advice import CTL, Command, Message, Part, Worded, trim
 from agent.base.formatting import format_bytes, format_duration, join_some
-from agent.log.facts import MAX_VALUES, Uncut
+from agent.log.facts import FILENAME_FACTS, MAX_VALUES, Uncut
 from agent.log.head_names import HEAD_NAMES
 
 PLACEHOLDER = r"\{(?P<fact>\w+)(?::(?P<style>[^}]+))?\}"
@@ -42,19 +42,29 @@ _UID_IN_TEXT = r"(?<![^\s(])(?:head )?([a-z0-9]{32})(?![\w/-]|\.\w)"
 _HEAD_OPTIONS = ("--head", "--head-uid", "--peer")
 
 
+class Wording(NamedTuple):
+    """The opening words and the template of one line."""
+
+    opening: str
+    template: str
+
+
 class Event:
     """The MESSAGE_ID of an event, and the templates of its sentence."""
 
-    def __init__(self, message_id: str, *templates: str, by_route: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, message_id: str, *templates: str, reword: Callable[[Mapping[str, Any]], Wording | None] | None = None
+    ) -> None:
+        """`reword` returns a better wording for the facts of some lines."""
         self.message_id = message_id
         self.templates = templates
-        self.by_route = by_route or {}
-        """The preferred templates for some requests, by method and route."""
+        self._reword = reword
 
-    def select_templates(self, facts: Mapping[str, Any]) -> Sequence[str]:
-        """Return the templates for one line, the best first."""
-        preferred = self.by_route.get(f"{facts.get('method')} {facts.get('route')}")
-        return (preferred, *self.templates) if preferred else self.templates
+    def format(self, opening: str, facts: Mapping[str, Any]) -> str:
+        """Return the MESSAGE of one line. `facts` are sanitized."""
+        if self._reword and (wording := self._reword(facts)):
+            return format_message(wording.opening, (wording.template, *self.templates), facts)
+        return format_message(opening, self.templates, facts)
 
 
 def format_message(event: str, templates: Sequence[str], facts: Mapping[str, Any]) -> str:
@@ -109,7 +119,7 @@ def _format_item(key: str, value: Any, style: str) -> str:
         return _format_number(value, style)
     if style == "text" or isinstance(value, Worded):
         return _format_text(Message.of(value))
-    if key != "filename" and (name := HEAD_NAMES.by_uid.get(value)):
+    if key not in FILENAME_FACTS and (name := HEAD_NAMES.by_uid.get(value)):
         return f"{name} ({value})" if style == "uid" and name != value else name
     return format_name(value.removesuffix(".service") if style == "unit" else value)
 
@@ -148,9 +158,10 @@ def _format_advice(todo: object) -> str:
     message = todo.message if isinstance(todo, Worded) else Message.of(Part("words", str(todo)))
     text = _format_text(message)
     steps = [(words, command) for words, command in message.split() if command or trim(words)]
-    if steps and (last := steps[-1][1]):
+    is_last_of_series = len(steps) > 1 and not trim(steps[-1][0])
+    if steps and (last := steps[-1][1]) and not is_last_of_series:
         earlier = [part for words, command in steps[:-1] for part in (*words, command)]
-        lead = _format_text(Message.of(*earlier, *steps[-1][0])).removesuffix("`").rstrip(": ")
+        lead = _format_text(Message.of(*earlier, *steps[-1][0])).removesuffix("`").rstrip(":, ")
         text = f"{lead or 'run'}: {last.rewrite(_name_heads)}"
     # A name or a command at the beginning keeps its case.
     return re.sub(r"^(?!systemd|\w+ctl|etcd)[a-z]+(?=[ ,:])", lambda word: word[0].capitalize(), text)

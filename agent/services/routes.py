@@ -67,6 +67,7 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
     actions = await supervisor.parse_request(await request.body())
     request.audit_fields |= {"unit": list(actions.units), "action": [str(action) for action in actions.actions]}
     results = await supervisor.run_actions(actions)
+    request.record_outcome(changed=bool(actions.own_jobs) or any(result.changed for result in results))
     raise_for_failures(results)
 
     async def act_on_agent() -> None:
@@ -129,6 +130,7 @@ async def _set_pause(request: RequestContext, supervisor: Supervisor, services: 
     before = supervisor.paused_until
     request.audit_fields["unit"] = await supervisor.pause_restarts(services, seconds)
     until = supervisor.paused_until
+    request.record_outcome(changed=until != before)
     return Result(until, meta=Changed(changed=until != before))
 
 

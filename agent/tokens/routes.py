@@ -68,7 +68,9 @@ async def revoke_token(request: RequestContext, token_store: TokenStore) -> Resu
     token_id = read_token_id(request.path_param("id"))
     request.audit_fields["token_id"] = token_id
     revoked, changed = await token_store.revoke(token_id)
-    log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
+    request.record_outcome(changed=changed)
+    if changed:
+        log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
     return Result(revoked, meta=Changed(changed=changed))
 
 

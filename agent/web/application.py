@@ -26,7 +26,7 @@ from agent.web.connection_limits import ConnectionLimits
 from agent.web.connections import HttpConnection
 from agent.web.envelope import error_response, internal_error_response, success_response
 from agent.web.event_streams import EventStreams
-from agent.web.forwarding import forward
+from agent.web.forwarding import OUTCOME_HEADER, format_outcome, forward
 from agent.web.http_metrics import HttpMetrics
 from agent.web.ignored_bodies import check_means_all
 from agent.web.request_context import RequestContext, Result, read_body
@@ -104,6 +104,8 @@ class ApiApplication:
         try:
             result, error = await self._handle(request, entry)
             response = success_response(result, self.http_metrics)
+            if entry.is_on_behalf_of_operator and "changed" in entry.audit_fields:
+                response.headers[OUTCOME_HEADER] = format_outcome(entry.audit_fields)
             after_response = result.after_response
         except errors.AgentError as err:
             error = err
@@ -173,7 +175,10 @@ class ApiApplication:
             return await forward(route, context, head, cluster.peers, config)
         if SCOPE in route.parameters:
             return await answer_in_scope(route, context, cluster.peers, cluster.list_heads, config.head.uid), None
-        return await route.handler(context), None
+        result = await route.handler(context)
+        if entry.is_write:
+            entry.audit_fields.setdefault("changed", 1)  # Unless the handler has recorded another outcome.
+        return result, None
 
     def handle_protocol_error(
         self, request: web.BaseRequest, status: int, exc: BaseException | None

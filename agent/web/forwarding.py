@@ -17,6 +17,9 @@ from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""
+OUTCOME_HEADER = "X-Outcome"
+"""In the response, for the journal of the head that has forwarded. Heads before 0.8.0 do not send it."""
+_OUTCOME_PATTERN = re.compile(r"changed=([01]), kept=([0-9]{1,9})")
 _REQUEST_HEADERS = ("Authorization", "If-Match", QUESTION_HEADER)
 _RESPONSE_HEADERS = ("ETag", "Location", "Allow", "Cache-Control", "WWW-Authenticate", "X-Stale")
 _EXTRA_TIMEOUT = 30.0
@@ -49,7 +52,14 @@ async def forward(
         largest=MAX_RELAYED_BYTES,
         is_relayed=True,
     )
+    if outcome := _OUTCOME_PATTERN.fullmatch(response.headers.get(OUTCOME_HEADER, "")):
+        request.record_outcome(changed=outcome[1] == "1", kept=int(outcome[2]))
     return _peer_result(response)
+
+
+def format_outcome(audit_fields: Mapping[str, object]) -> str:
+    """Return the value of OUTCOME_HEADER."""
+    return f"changed={audit_fields['changed']}, kept={audit_fields.get('kept') or 0}"
 
 
 def operator_headers(request: RequestContext, self_uid: str) -> dict[str, str]:

@@ -102,6 +102,13 @@ class RequestContext:
             raise InvalidValue(f"?{name} is given more than once")
         return values[0]
 
+    def record_outcome(self, *, changed: bool, kept: int = 0) -> None:
+        """Tell the audit line what came of the request. `kept` counts the targets that it had to leave as they were.
+
+        Every handler calls this that can succeed without doing all that it was asked to do.
+        """
+        self.audit_fields |= {"changed": int(changed), "kept": kept or None}
+
     def flag(self, name: str) -> bool:
         """Return a flag of the query, such as ?dry_run=1. Raises InvalidValue."""
         value = self.query_param(name, "0")

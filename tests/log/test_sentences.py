@@ -12,14 +12,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.base.advice import Message, Worded, ctl
-from agent.log.change_sentences import CHANGE_SENTENCES
+from agent.log.change_sentences import CHANGES, word_change
 from agent.log.facts import MAX_VALUE_LENGTH, Uncut
 from agent.log.head_names import HEAD_NAMES
 from agent.log.journald import build_fields
 from agent.log.message_ids import EVENTS
 from agent.log.sentence import PLACEHOLDER
 from tests.log.log_calls import log_calls
-from tests.support.web.routes import ROUTES
 
 TWO = "2" * 32
 THREE = "3" * 32
@@ -28,8 +27,10 @@ TOKEN = jwt.encode({"iss": TWO}, "k" * 32).rpartition(".")[0] + f".{SECRET}"
 EVICT = Message("if it will not return: {}", ctl("heads", "evict", THREE))
 OPERATOR = {"peer": TWO, "on_behalf_of": f"uid 0 on head {TWO}"}
 SENTENCES = [(text, template, {}) for text, event in EVENTS.items() for template in event.templates or ["{reason}"]] + [
-    ("Change applied", template, dict(zip(("method", "route"), route.split(), strict=True)))
-    for route, template in CHANGE_SENTENCES.items()
+    ("Change applied", word_change(request).template, request)
+    for method, route in map(str.split, CHANGES)
+    for outcome in ({"changed": 1}, {"changed": 0}, {"forwarded_to": TWO})
+    for request in [{"method": method, "route": route, **outcome}]
 ]
 WRAPPERS = st.sampled_from([str, lambda text: [text, text], Message.of, ValueError])
 ODD_TEXT = st.lists(st.sampled_from("\"'\\`\n\x1b\x9b\u202e\udcff{}<>| .") | st.characters(), max_size=8).map("".join)
@@ -98,10 +99,6 @@ def test_a_command_has_the_uid_if_the_name_is_ambiguous():
     assert line.endswith(f"evict {THREE}")
 
 
-def test_each_sentence_of_a_change_has_a_route():
-    assert set(CHANGE_SENTENCES) <= {f"{route.method} {route.path}" for route in ROUTES}
-
-
 @pytest.mark.parametrize(
     ("value", "released"),
     [
@@ -123,7 +120,8 @@ def test_a_sentence_changes_no_field(value, released):
         fields = build_fields(event, "info", {**facts, "unshown": value}, "test")
         for key in {*facts, "unshown"} - {*sentence[2]}:
             assert [text for name, text in fields if name == key.upper()] == released
-        assert dict(fields)["MESSAGE"].startswith(event)
+        wording = word_change(sentence[2])
+        assert dict(fields)["MESSAGE"].startswith(wording.opening if wording else event)
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,8 @@ class _FieldHandlers:
             yield self.field, body
 
         with request.transfers.admit(local=request.caller.local):
-            after = (await self.uploads.upload(target, iter_bodies())).after
+            _, after, is_changed = await self.uploads.upload(target, iter_bodies())
+        request.record_outcome(changed=is_changed)
         request.audit_fields["filename"] = after.body[self.field]["filename"]
         return await self._describe_change(request, before, after)
 
@@ -94,6 +95,7 @@ class _FieldHandlers:
         if reference := before.body.get(self.field):
             request.audit_fields["filename"] = reference["filename"]
         after = await target.records.patch(before.uid, {self.field: None}, target.revision, target.guard)
+        request.record_outcome(changed=after.revision != before.revision)
         return await self._describe_change(request, before, after)
 
     async def _describe_change(self, request: RequestContext, before: Record, after: Record) -> Result:
@@ -195,6 +197,7 @@ class _MultipartHandlers:
             before, after, is_changed = await self.uploads.upload(target, body.iter_files(self.fields))
         filenames = [after.body[field]["filename"] for field in self.fields if after.body.get(field)]
         request.audit_fields |= {"object": after.uid, "filename": filenames}
+        request.record_outcome(changed=is_changed)
         meta = await self.reporter.describe(request, before, after, warnings)
         meta = {**(meta or {}), "changed": is_changed}
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)

@@ -60,6 +60,7 @@ def _routes_of_kind(
         # A write is retried after a concurrent change, so only its guard sees the body that it finally replaces.
         replaced: list[Body] = []
         after = await save(uid, body, request.if_match, lambda old, _: replaced.append(old))
+        request.record_outcome(changed=bool(replaced))
         if not replaced:
             return record_result(after)
         old_body = replaced[-1]

@@ -22,6 +22,7 @@ async def prune_images(request: RequestContext, pruner: Pruner) -> Result[PruneR
     older_than = parse_duration("older_than", body.older_than, duration())
     result = await pruner.prune(older_than, body.images, dry_run=request.flag("dry_run"))
     request.audit_fields |= {"images": len(result.images), "prune": result.prune}
+    request.record_outcome(changed=result.prune is not None, kept=len(result.kept))
     return Result(result)
 
 
@@ -30,7 +31,9 @@ async def restore_images(request: RequestContext, pruner: Pruner) -> Result[Undo
     """Undo a prune of this head: restore its images and their files."""
     body = await request.body_as(UNDO_PRUNE.body)
     request.audit_fields["prune"] = body.prune
-    return Result(await pruner.restore(body.prune))
+    result = await pruner.restore(body.prune)
+    request.record_outcome(changed=bool(result.images or result.files), kept=len(result.kept))
+    return Result(result)
 
 
 @Route(LIST_NEEDED, RouteAccess.OTHER_HEAD)
