@@ -15,6 +15,7 @@ from agent.base.advice import Message, Part, Worded
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.doctor.finding import THIS_HEAD, Finding, Level
+from agent.doctor.first_step import cut_after_first_step
 from agent.log.head_names import HEAD_NAMES
 
 log = structlog.get_logger()
@@ -173,7 +174,7 @@ def _log_finding(finding: Finding, identity: Mapping[str, Any], *, is_new: bool,
         "check": finding.check,
         "severity": str(finding.level),
         "detail": Worded(finding.description, _with_names(finding.description)),
-        "todo": Worded(finding.advice, _with_names(finding.advice)) or None,
+        "todo": Worded(cut_after_first_step(finding.advice), _with_names(finding.advice)) or None,
         "last_lines": finding.journal or None,
         "items": sorted(finding.items) or None,
         "ignored": finding.ignored or None,

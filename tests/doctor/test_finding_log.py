@@ -13,9 +13,10 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import failed, warning
-from agent.doctor.finding_log import FindingLog
+from agent.doctor.finding_log import CheckRun, FindingLog
 from agent.doctor.ignored import IgnoredFindings, compute_id
 from agent.log.head_names import HEAD_NAMES
+from agent.log.journald import build_fields
 from tests.base.skipping_loop import SkippingLoop
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
@@ -159,3 +160,26 @@ def test_the_checks_run_although_nobody_asks_and_the_state_disk_fails():
 
     with asyncio.Runner(loop_factory=SkippingLoop) as runner:
         runner.run(wait())
+
+
+@pytest.mark.parametrize(
+    ("template", "shown"),
+    [
+        ("correct the clock: `{}`, `{}`", "Correct the clock: cw-headctl a"),
+        ("run there `{}`; if it will not come back, remove it with `{}`", "Run there: cw-headctl a"),
+        ("run `{}`, correct the unit file, then run `{}`", "Run: cw-headctl a"),
+        ("use `{}` only if their data are lost. Then run `{}`", "Use `cw-headctl a` only if their data are lost"),
+        ("restore the key. Or run `{}` and `{}`", "Restore the key"),
+        ("add a head. To print the command: `{}`. Then `{}`", "Add a head. To print the command: cw-headctl a"),
+    ],
+)
+def test_the_message_has_the_first_step_and_the_field_has_all(template, shown):
+    advice = Message(template, ctl("a"), ctl("b"))
+    finding = replace(warning("disk", "store", "it is full", advice, cause="disk-full"), id="abc")
+    journal = FindingLog(MemoryState(), lambda uid: False)
+    with log_lines() as lines:
+        for now in (0, 60):
+            journal.record(CheckRun([finding], {"abc": "disk"}), now)
+    fields = dict(build_fields("Finding raised", "warning", lines[0], "test"))
+    assert fields["MESSAGE"] == f"Finding raised: store: it is full [abc]. {shown}"
+    assert fields["TODO"] == str(advice)
