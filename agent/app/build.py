@@ -117,10 +117,10 @@ async def build_agent(
     head_names = SavedHeadNames(HEAD_NAMES, JsonStateFile(disks, config.state.directory / HEAD_NAMES_FILE))
     await head_names.load()
     database, registry, tls = await open_membership(runtime, runtime.units, certificate)
-    registry.on_change(lambda _: head_names.changed.set())
+    registry.on_change(lambda _: head_names.saver.changed.set())
     store, etcd, members = database.store, database.etcd, lambda: registry.members
     peers = HttpPeerClient(live, members, certificate.identity, clock)
-    heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
+    heartbeats = await build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
     heads = build_heads(
         runtime, store, registry, certificate, peers, heartbeats,
         etcd_members=partial(etcd.cluster.members, probe=True) if etcd is not None else None,
@@ -160,6 +160,7 @@ async def build_agent(
         *dependency_checks(disks, dependencies, store),
         *services.checks,
         *heads.checks,
+        *heartbeats.checks,
         *cluster.checks,
         *heads.certificate_checks,
         *upgrade.checks,
@@ -205,7 +206,7 @@ async def build_agent(
             ),
             partial(finding_metrics, doctor.read_last),
         ],
-        tasks=[doctor.watch, partial(head_names.run, loops)],
+        tasks=[doctor.watch, partial(head_names.saver.run, loops)],
     )
 
     features = (heads, heartbeats, cluster, files, copies, boot, images, maintenance, tokens, upgrade, agent)

@@ -137,6 +137,7 @@ async def _serve(agent: AgentComponents, runtime: Runtime, signals: Signals, on_
         async with asyncio.timeout(MAX_READY_DELAY):
             await agent.services.supervisor.wait_until_ready()
     async with run_server(agent.api, listeners, context, lambda: live.config.api.drain):
+        agent.heartbeats.losses.begin_run()
         sd_daemon.notify("READY=1")
         log.info("Agent started", version=__version__, head_uid=live.config.head.uid)
         on_ready()
@@ -150,6 +151,7 @@ async def _serve(agent: AgentComponents, runtime: Runtime, signals: Signals, on_
         if is_restarting and not signals.restart_requested:  # As in a rolling upgrade.
             await agent.heartbeats.service.wait_for_connections()
         agent.heartbeats.service.announce_stop(restarting=is_restarting)
+        await agent.heartbeats.losses.end_run()
 
 
 async def _handle_reloads(

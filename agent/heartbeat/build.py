@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from functools import partial
 
+from agent.base.state_file import JsonStateFile
 from agent.config import Config
+from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime
 from agent.heartbeat.channel import AcceptFallback, ConnectFallback
 from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.findings import examine_losses
 from agent.heartbeat.firewall_check import FirewallCheck
+from agent.heartbeat.losses import STATE_FILE, LossHistory
 from agent.heartbeat.metrics import heartbeat_metrics
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.heartbeat.routes import routes
@@ -31,9 +35,10 @@ class Heartbeats(Feature, frozen=True, kw_only=True):
     detector: FailureDetector
     firewall: FirewallCheck
     verdicts: SharedFailureDetector
+    losses: LossHistory
 
 
-def build_heartbeats(
+async def build_heartbeats(
     runtime: Runtime,
     store: RecordStore,
     registry: HeadRegistry,
@@ -51,6 +56,8 @@ def build_heartbeats(
         runtime.run_id,
         can_write=lambda: store.has_quorum,
     )
+    losses = LossHistory(detector, JsonStateFile(runtime.disks, live.config.state.directory / STATE_FILE), clock)
+    await losses.load()
     firewall = FirewallCheck(detector, peers, _describe_ports(live.config))
     verdicts = SharedFailureDetector(store, lambda: registry.members, detector, clock, firewall.is_blocked)
     service = HeartbeatService(
@@ -70,9 +77,11 @@ def build_heartbeats(
         detector=detector,
         firewall=firewall,
         verdicts=verdicts,
+        losses=losses,
+        checks=[DoctorCheck("lost heads", partial(examine_losses, losses, registry.self_uid))],
         routes=routes(connections),
-        metrics=[partial(heartbeat_metrics, service, connections)],
-        tasks=[service.run, firewall.run],
+        metrics=[partial(heartbeat_metrics, service, connections, losses)],
+        tasks=[service.run, firewall.run, partial(losses.saver.run, runtime.loops)],
         periodic=[
             # Without it, a head that has come back would stay down, and could be evicted.
             Periodic("verdicts", VERDICTS_INTERVAL, verdicts.reconcile, verdicts.changed, may_wait=True, is_vital=True)

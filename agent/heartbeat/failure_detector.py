@@ -53,6 +53,8 @@ class FailureDetector:
         self.quorum_state = QuorumState.ALONE
         self.peers: dict[str, MonitoredPeer] = {}
         """The other heads by uid, as of the last tick."""
+        self.follows_crash = False
+        """The last run of this agent did not stop in order."""
         self._get_members = get_members
         self._can_write = can_write
         self._live = live
@@ -61,6 +63,7 @@ class FailureDetector:
         self._started = clock.now()
         self._members: ClusterMembers | None = None
         self._callbacks: list[StateCallback] = []
+        self._crash_callbacks: list[Callable[[MonitoredPeer], None]] = []
         now = clock.monotonic()
         self._last_tick = now
         self._tick_due: float | None = None
@@ -80,6 +83,10 @@ class FailureDetector:
         """Call `callback` after each change of a head's state."""
         self._callbacks.append(callback)
 
+    def on_crash(self, callback: Callable[[MonitoredPeer], None]) -> None:
+        """Call `callback` when an agent that this head has heard returns from a crash. It may never have been down."""
+        self._crash_callbacks.append(callback)
+
     def receive(self, heartbeat: HeartbeatMessage, now: float) -> None:
         """Process a heartbeat that arrived at monotonic second `now` from the head that it names."""
         self._check_for_pause(now)
@@ -92,6 +99,9 @@ class FailureDetector:
         if not sender.is_new(heartbeat):
             return
         if heartbeat.boot != sender.run_id:
+            if heartbeat.crashed and sender.run_id:
+                for callback in self._crash_callbacks:
+                    callback(sender)
             for uid, heard_at in _reports(sender):
                 if uid in self.peers:  # The first heartbeat of the new run reports no other heads yet.
                     self.peers[uid].report_heard(heard_at)
@@ -131,7 +141,17 @@ class FailureDetector:
             elif peer.state is not HeadState.UP:
                 stopped[peer.uid] = (peer.run_id, age)
         return HeartbeatMessage(
-            self.self_uid, self.run_id, self._seq, heard, stopped, stopping, restarting, PROTOCOL, __version__, restarts
+            self.self_uid,
+            self.run_id,
+            self._seq,
+            heard,
+            stopped,
+            stopping,
+            restarting,
+            PROTOCOL,
+            __version__,
+            restarts,
+            self.follows_crash,
         )
 
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:
@@ -172,10 +192,16 @@ class FailureDetector:
             return False
         return self._clock.monotonic() - peer.answers_since >= self._live.config.heartbeat.timeout
 
+    def is_in_maintenance(self, uid: str) -> bool:
+        """Return whether a head is in maintenance. It may be this one."""
+        if self._members is None:
+            self._update_peers()
+        head = self._members.heads.get(uid) if self._members else None
+        return maintenance_end(head, self._clock.now()) is not None
+
     def is_absence_planned(self, uid: str) -> bool:
         """Return whether a head is in maintenance, or announced its stop and still has time to return."""
-        head = self._members.heads.get(uid) if self._members else None
-        if maintenance_end(head, self._clock.now()):
+        if self.is_in_maintenance(uid):
             return True
         peer = self.peers.get(uid)
         if peer is None or peer.stopped_at is None:

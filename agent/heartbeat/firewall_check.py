@@ -72,7 +72,7 @@ class FirewallCheck:
 def log_state_change(peer: MonitoredPeer, before: HeadState) -> None:
     """Log the new state of a head. If an operator has to act, this is a warning."""
     fields = {"head_uid": peer.uid, "before": str(before), "last_seen": peer.last_seen}
-    silence = round(max(0.0, peer.state_since - max(peer.last_heard, peer.watched_since)))
+    silence = round(max(0.0, peer.state_since - peer.silent_since))
     match peer.state:
         case HeadState.DOWN if peer.stopped_at is not None:
             log.info("Head has stopped", **fields)

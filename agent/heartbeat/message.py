@@ -41,6 +41,8 @@ class HeartbeatMessage(Struct, frozen=True, omit_defaults=True):
     version: Annotated[str, Meta(max_length=100)] = ""
     restarts: Mapping[str, tuple[RunId, Age]] = {}
     """Like `stopped`, for the heads whose announced restart is not overdue. Heads before 0.8.0 ignore it."""
+    crashed: bool = False
+    """The run before this one did not stop in order. Heads before 0.8.0 never send it."""
 
 
 class _CoreMessage(Struct, frozen=True):

@@ -6,12 +6,15 @@ from collections.abc import AsyncIterator, Sized
 
 from prometheus_client.metrics_core import Metric
 
+from agent.heartbeat.losses import LossHistory
 from agent.heartbeat.service import HeartbeatService
 from agent.web.exposition import gauge, histogram
 
 
-async def heartbeat_metrics(heartbeat: HeartbeatService, heartbeat_connections: Sized) -> AsyncIterator[Metric]:
-    """Yield the connections for heartbeats, and the delay of the timer that sends them."""
+async def heartbeat_metrics(
+    heartbeat: HeartbeatService, heartbeat_connections: Sized, losses: LossHistory
+) -> AsyncIterator[Metric]:
+    """Yield the connections for heartbeats, the lost heads, and the delay of the timer that sends them."""
     yield gauge(
         "heartbeat_round_trip_seconds",
         "Smoothed TCP round-trip time of the heartbeat connection to another head.",
@@ -23,6 +26,12 @@ async def heartbeat_metrics(heartbeat: HeartbeatService, heartbeat_connections: 
         "Open heartbeat connections. `out`: from this head to others. `in`: from others to this head.",
         {"out": heartbeat.connection_count, "in": len(heartbeat_connections)},
         "direction",
+    )
+    yield gauge(
+        "recent_losses",
+        "How often a head or its agent was lost in the last hour without announcing it.",
+        losses.count_recent(),
+        "head",
     )
     yield histogram(
         "event_loop_lag_seconds",

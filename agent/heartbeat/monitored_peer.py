@@ -65,6 +65,11 @@ class MonitoredPeer:
         """Return whether it announced that its agent restarts, and has not been heard since."""
         return self.stopped_at is not None and self._is_stop_a_restart
 
+    @property
+    def silent_since(self) -> float:
+        """Its last heartbeat. Without any: its join, or the start of this agent."""
+        return next(time for time in (self.last_heard, self.joined_at, self.watched_since) if time != NEVER)
+
     def reconsider_former_run(self, heartbeat: HeartbeatMessage, now: float, interval: float) -> None:
         """Accept a former run again if it goes on sending heartbeats. Those of a run that has ended come in one burst.
 

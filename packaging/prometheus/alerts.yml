@@ -78,6 +78,16 @@ groups:
           description: "It is damaged, its disk is full, or it has reached its size limit."
           action: "`cw-headctl doctor` shows the reason. Full: free disk space, or run `cw-headctl database clean`. Damaged: `cw-headctl database backups`, then `cw-headctl database restore NAME`."
 
+      - alert: ClusterWareHeadUnstable
+        expr: |
+          max by (head) (clusterware_head_recent_losses) * on (head) group_left (name) clusterware_head:name >= 3
+          unless on (head) clusterware_head:maintenance
+        labels: {severity: warning}
+        annotations:
+          summary: "Head {{ or $labels.name $labels.head }} comes and goes"
+          description: "It or its agent was lost at least three times within an hour without announcing a stop."
+          action: "On that head: `journalctl -u clusterware-head-agent --since=-1h -p warning`. If that shows no crash or pause, check its power and the network."
+
       - alert: ClusterWareDatabaseMemberDown
         expr: |
           max by (head) (
@@ -376,6 +386,8 @@ groups:
             and on (instance, job) ALERTS{alertname="ClusterWareStoreFull"})
           unless (clusterware_head_findings{cause=~"disk-(full|gone|hangs|read-only)"}
             and on (instance, job) ALERTS{alertname=~"ClusterWare(NotReady|DatabaseUnusable)"})
+          unless (clusterware_head_findings{cause="head-unstable"}
+            and on () ALERTS{alertname="ClusterWareHeadUnstable"})
           unless (clusterware_head_findings{check="unused files"}
             and on (instance, job) ALERTS{alertname="ClusterWareScanFailing"})
           unless (clusterware_head_findings{check="backups"}

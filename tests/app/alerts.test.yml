@@ -272,6 +272,17 @@ tests:
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 30m
         exp_samples: [{labels: 'ALERTS{alertname="ClusterWareEventLoopLag",alertstate="firing",instance="h1",job="clusterware-heads",severity="warning"}', value: 1}]
+  - name: ClusterWareHeadUnstable
+    interval: 1m
+    input_series:
+      - {series: 'clusterware_head_recent_losses{instance="h1",job="clusterware-heads",head="b"}', values: '2x10 3x40'}
+      - {series: 'clusterware_head_state{instance="h1",job="clusterware-heads",head="b",state="up"}', values: '1x50'}
+      - {series: 'clusterware_head_findings{instance="h1",job="clusterware-heads",check="heads",cause="head-unstable",level="warning"}', values: '_x11 1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ClusterWareHeadUnstable",alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 40m
+        exp_samples: [{labels: 'ALERTS{alertname="ClusterWareHeadUnstable",alertstate="firing",head="b",severity="warning"}', value: 1}]
   - name: ClusterWareAgentRestarting
     interval: 1m
     input_series:

@@ -127,7 +127,9 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     return {
         "Heads": [
             partial(head_metrics, heads, members),
-            partial(heartbeat_metrics, heartbeat, UIDS[1:]),
+            partial(
+                heartbeat_metrics, heartbeat, UIDS[1:], SimpleNamespace(count_recent=lambda: dict.fromkeys(UIDS, 0))
+            ),
         ],
         "Services": [partial(service_metrics, supervisor, checker)],
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],

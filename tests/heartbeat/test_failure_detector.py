@@ -447,3 +447,11 @@ def test_after_any_valid_heartbeats_this_head_sends_a_valid_one(steps: list[tupl
         observer.detector.tick()
         assert observer.view().statuses[ME].state is UP
         assert decode(encode(observer.detector.next_heartbeat())).head == ME
+
+
+def test_the_silence_of_a_head_that_has_just_joined_counts_from_its_last_heartbeat():
+    with log_lines() as lines:
+        joined = {"watched_since": 100 + JOIN_GRACE, "joined_at": 100, "state": DOWN}
+        log_state_change(MonitoredPeer(PEER, **joined, last_heard=110, state_since=115), SUSPECT)
+        log_state_change(MonitoredPeer(PEER, **joined, state_since=165), UNKNOWN)
+    assert [line["silence"] for line in lines] == [5, 65]

@@ -1,0 +1,95 @@
+"""Remembers when each head was lost without announcing it. This head's own agent counts too."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+import msgspec
+from msgspec import Struct
+
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState, Timestamp
+from agent.base.state_saver import StateSaver
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.monitored_peer import MonitoredPeer
+from agent.peers.head_status import HeadState
+
+STATE_FILE = "lost-heads.json"
+WINDOW = 3600.0
+"""Seconds for which a loss counts."""
+_MAX_LOSSES = 1000
+"""For each head."""
+_SAVE_TIMEOUT = 2.0
+"""Seconds for which a slow disk may delay the agent's stop."""
+
+
+class _SavedLosses(Struct):
+    is_running: bool = False
+    """The agent has started, and has not announced its stop."""
+    times: dict[str, list[Timestamp]] = {}
+    """By uid. They are times of the wall clock, because they must outlast a reboot."""
+
+
+class LossHistory:
+    """A loss is a head that goes from up to down, or an agent that says that its last run has crashed."""
+
+    def __init__(self, detector: FailureDetector, file: PersistentState, clock: Clock) -> None:
+        self._detector = detector
+        self._file = file
+        self._clock = clock
+        self._state = _SavedLosses()
+        self._present: set[str] = set()
+        """The heads that have been up since they were last down. So a crash that was noticed counts once."""
+        self.saver = StateSaver("lost heads", file, lambda: msgspec.to_builtins(self._state))
+        detector.on_change(self._on_state_change)
+        detector.on_crash(self._on_crash)
+
+    async def load(self) -> None:
+        """Read the history, before the first heartbeat. If the file is damaged, the history starts again."""
+        with suppress(Unavailable, msgspec.ValidationError):
+            self._state = msgspec.convert(await self._file.read() or {}, _SavedLosses)
+        self._detector.follows_crash = self._state.is_running
+
+    def begin_run(self) -> None:
+        """Record that this agent has started."""
+        if self._state.is_running:
+            self._record(self._detector.self_uid)
+        self._state.is_running = True
+        self.saver.changed.set()
+
+    async def end_run(self) -> None:
+        """Record that this agent stops in order. If the disk fails, the next run takes the stop for a crash."""
+        self._state.is_running = False
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SAVE_TIMEOUT):
+                await self.saver.save()
+
+    def count_recent(self) -> dict[str, int]:
+        """Return the losses within WINDOW, by uid. Heads in maintenance are left out."""
+        uids = (self._detector.self_uid, *self._detector.peers)
+        return {uid: len(self._list_recent(uid)) for uid in uids if not self._detector.is_in_maintenance(uid)}
+
+    def _on_state_change(self, peer: MonitoredPeer, _before: HeadState) -> None:
+        if peer.state is HeadState.UP:
+            self._present.add(peer.uid)
+        elif peer.state is HeadState.DOWN and peer.uid in self._present:
+            self._present.remove(peer.uid)
+            if peer.stopped_at is None:
+                self._record(peer.uid)
+
+    def _on_crash(self, peer: MonitoredPeer) -> None:
+        if peer.uid in self._present:
+            self._record(peer.uid)
+
+    def _record(self, uid: str) -> None:
+        if self._detector.is_in_maintenance(uid):
+            return
+        self._state.times.setdefault(uid, []).append(self._clock.now().timestamp())
+        self._state.times = {head: times for head in self._state.times if (times := self._list_recent(head))}
+        self.saver.changed.set()
+
+    def _list_recent(self, uid: str) -> list[float]:
+        now = self._clock.now().timestamp()
+        return [time for time in self._state.times.get(uid, []) if 0 <= now - time < WINDOW][-_MAX_LOSSES:]
