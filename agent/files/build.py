@@ -8,9 +8,10 @@ from functools import partial
 from agent.base.state_file import JsonStateFile
 from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Runtime
-from agent.files import boot_needs
+from agent.files import boot_needs, failures
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore, ObjectSource
 from agent.files.findings import file_checks
 from agent.files.metrics import file_metrics
@@ -87,6 +88,7 @@ def build_files(
         clock,
         clock_is_synchronized,
         select_spares,
+        failures=FileFailures(file_store, JsonStateFile(runtime.disks, state / failures.STATE_FILE)),
     )
     store.on_change(references.on_change)
     store.on_change(service.on_change)
@@ -101,5 +103,5 @@ def build_files(
             DoctorCheck(boot_needs.CHECK, needs.examine),
         ],
         metrics=[partial(file_metrics, service, live, clock)],
-        tasks=[service.run_scans, service.run_trash],
+        tasks=[service.run_scans, service.run_trash, partial(service.failures.run, runtime.loops)],
     )

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import islice
+from contextlib import suppress
+from itertools import chain, islice
 from typing import Literal, NamedTuple
 
-from agent.base.advice import Text
+import msgspec
+from msgspec import Struct
+
+from agent.base.advice import AdviceStep, Message, Text
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.base.persistent_state import PersistentState
+from agent.base.state_saver import StateSaver
+from agent.base.wire import steps_of
 from agent.files import file_log
 from agent.files.file_entries import FileStat, Obstacle, TrashedFile
 from agent.files.file_store import FileStore
 
+STATE_FILE = "file-failures.json"
 _MAX_REMEMBERED = 1000
 """Files of the store, and of the trash."""
 
@@ -22,43 +33,101 @@ class FailedRemoval(NamedTuple):
     reason: Text
 
 
+class _Failure(Struct, frozen=True):
+    name: bytes
+    """A filename need not be UTF-8."""
+    status: str
+    reason: str
+    reason_steps: tuple[AdviceStep, ...]
+
+    @property
+    def filename(self) -> str:
+        return os.fsdecode(self.name)
+
+    @property
+    def text(self) -> Text:
+        return Message.from_steps(self.reason_steps, self.reason) if self.reason_steps else self.reason
+
+
+class _Failures(Struct):
+    """The newest are first."""
+
+    in_store: list[_Failure] = []
+    in_trash: list[_Failure] = []
+
+
 class FileFailures:
     """A failure lasts while the status of its file stays the same. That includes the rights in its directory."""
 
-    def __init__(self, store: FileStore) -> None:
+    def __init__(self, store: FileStore, file: PersistentState) -> None:
         self._store = store
-        self._in_store: dict[str, FailedRemoval] = {}
-        self._in_trash: dict[TrashedFile, Text] = {}
+        self._file = file
+        self._known = _Failures()
+        self._saver = StateSaver("file failures", file, lambda: msgspec.to_builtins(self._known))
+
+    async def run(self, loops: Loops) -> None:
+        """Read the failures of earlier runs, and save each change. Never returns."""
+        with suppress(Unavailable, msgspec.ValidationError):  # The next attempt on a file reports it again.
+            saved = msgspec.convert(await self._file.read() or {}, _Failures)
+            self._known.in_store = _merge(self._known.in_store, saved.in_store)
+            self._known.in_trash = _merge(self._known.in_trash, saved.in_trash)
+        await self._saver.run(loops)
 
     def report_removal(self, failures: Sequence[FailedRemoval]) -> None:
         """Report files that cannot go to the trash."""
         file_log.log_failures("remove", ((file.filename, reason) for file, reason in failures))
-        newest_first = {failure.file.filename: failure for failure in failures}
-        for name, failure in self._in_store.items():
-            newest_first.setdefault(name, failure)
-        self._in_store = dict(islice(newest_first.items(), _MAX_REMEMBERED))
+        if failures:
+            self._known.in_store = _merge(_describe(failures), self._known.in_store)
+            self._saver.changed.set()
 
     def report_trash(
         self, action: Literal["restore", "delete"], outcomes: Mapping[TrashedFile, Obstacle | None]
     ) -> None:
         """Report the errors among the outcomes of an operation on the trash."""
-        errors = {file: obstacle.text for file, obstacle in outcomes.items() if obstacle and obstacle.is_error}
-        file_log.log_failures(action, ((file.filename, reason) for file, reason in errors.items()))
-        earlier = {file: reason for file, reason in self._in_trash.items() if file not in errors}
-        self._in_trash = dict(islice((errors | earlier).items(), _MAX_REMEMBERED))
+        errors = [(file, obstacle.text) for file, obstacle in outcomes.items() if obstacle and obstacle.is_error]
+        file_log.log_failures(action, ((file.filename, reason) for file, reason in errors))
+        if errors:
+            self._known.in_trash = _merge(_describe(errors), self._known.in_trash)
+            self._saver.changed.set()
 
     def retain_unused(self, unused: Iterable[FileStat]) -> None:
         """Forget the failed removals of all other files: they are needed again."""
-        if known := self._in_store:
-            self._in_store = {file.filename: known[file.filename] for file in unused if file.filename in known}
+        if failed := {failure.filename for failure in self._known.in_store}:
+            failed = failed.intersection(file.filename for file in unused)
+            self._known.in_store = [failure for failure in self._known.in_store if failure.filename in failed]
+            self._saver.changed.set()
 
     async def list_lasting(self, trash: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the reasons by filename, given the present `trash`. Raises Unavailable."""
-        inodes = {file.inode for file in self._in_trash}  # To hash each file of a large trash would stall the loop.
-        suspects = (file for file in trash if file.inode in inodes)
-        lasting = {file.filename: self._in_trash[file] for file in suspects if file in self._in_trash}
-        if known := self._in_store:
-            for file in await self._store.stat_files(sorted(known)):
-                if file == known[file.filename].file:
-                    lasting[file.filename] = known[file.filename].reason
+        lasting = _select_lasting(self._known.in_trash, trash)
+        if failures := self._known.in_store:
+            files = await self._store.stat_files(sorted({failure.filename for failure in failures}))
+            lasting |= _select_lasting(failures, files)
         return lasting
+
+
+def _describe(errors: Iterable[tuple[FileStat | TrashedFile, Text]]) -> list[_Failure]:
+    return [
+        _Failure(os.fsencode(file.filename), _format_status(file), str(reason), steps_of(reason))
+        for file, reason in islice(errors, _MAX_REMEMBERED)
+    ]
+
+
+def _format_status(file: FileStat | TrashedFile) -> str:
+    """Return what a repair changes. The device is left out, because a reboot may change its number."""
+    if isinstance(file, TrashedFile):
+        return ascii((file.inode, file.slot, file.deleted_at, file.access.name))
+    return ascii((file.inode, file.mtime, file.ctime, file.obstacle and file.obstacle.reason))
+
+
+def _merge(newer: Iterable[_Failure], older: Iterable[_Failure]) -> list[_Failure]:
+    unique: dict[tuple[bytes, str], _Failure] = {}
+    for failure in chain(newer, older):
+        unique.setdefault((failure.name, failure.status), failure)
+    return list(unique.values())[:_MAX_REMEMBERED]
+
+
+def _select_lasting(failures: Sequence[_Failure], files: Iterable[FileStat | TrashedFile]) -> dict[str, Text]:
+    names = {failure.filename for failure in failures}
+    present = {(file.filename, _format_status(file)) for file in files if file.filename in names}
+    return {failure.filename: failure.text for failure in failures if (failure.filename, failure.status) in present}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 
@@ -15,7 +16,7 @@ from tests.support.agents.local_head import LocalHead
 from tests.support.logs import log_lines
 from tests.support.machine.disk_faults import read_only
 from tests.support.machine.file_trees import write
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, wait_for
 
 __all__ = ["files", "root", "setup", "store"]
 
@@ -121,3 +122,30 @@ async def test_a_slot_of_root_shows_before_any_deletion(root, files):
     os.chown(root / ".trash/0001", AGENT, AGENT)
     with as_agent():
         assert [file.access for file in await files.list_trash()] == [SlotAccess.WRITABLE]
+
+
+@pytest.mark.root
+async def test_a_failure_outlasts_a_restart_but_not_its_repair(tmp_path):
+    head = LocalHead(tmp_path)
+    head.set("files", min_age=0.01)
+    write(head.store, ["trashed", "unused"])
+    saved = head.live.config.state.directory / "file-failures.json"
+
+    async def failed_files():
+        findings = (await head.data("GET", "/head/doctor"))["findings"]
+        return [name for one in findings if one["cause"] == "file-operation-failed" for name in one["items"]]
+
+    with contextlib.ExitStack() as fault:
+        async with head.running():
+            await eventually(head.unused, lambda names: len(names) == 2)
+            await head.data("POST", "/head/files/remove?force=1", {"filenames": ["trashed"]})
+            fault.enter_context(read_only(head.store))
+            await head.ctl("files", "rm", "--yes")
+            await head.data("DELETE", "/head/files/trash")
+            await wait_for(lambda: saved.exists() and all(json.loads(saved.read_text()).values()))
+        async with head.running():
+            await head.unused()
+            assert await failed_files() == ["trashed", "unused"]
+    async with head.running():
+        await head.unused()
+        assert await failed_files() == []

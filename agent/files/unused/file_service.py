@@ -89,6 +89,8 @@ class FileService:
         clock: Clock,
         is_clock_synchronized: Callable[[], Awaitable[bool]],
         select_spares: SelectSpares,
+        *,
+        failures: FileFailures,
     ) -> None:
         self._store = store
         self._references = references
@@ -106,7 +108,7 @@ class FileService:
         self._removal_progress: Progress | None = None
         self._has_warned = False
         self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
-        self.failures = FileFailures(store)
+        self.failures = failures
         self.finder = UnusedFileFinder(store, references, live, clock, self.failures)
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)

@@ -11,6 +11,7 @@ from typing_extensions import override
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.config import Config, FilesConfig, LiveConfig
+from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
@@ -116,6 +117,7 @@ class FilesSetup:
             self.clock,
             self._is_synchronized,
             no_spares,
+            failures=FileFailures(self.store, MemoryState()),
         )
         self.leftovers = LeftoverCleaner(self.service, self.all_references)
 
