@@ -22,6 +22,7 @@ from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.cluster.membership_findings import check_pending_change, explain_lost_quorum
 from agent.config.sections import EtcdConfig
+from agent.config.system_files import AGENT_UNIT
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,
@@ -29,6 +30,7 @@ from agent.doctor.finding import (
     Cause,
     Finding,
     FindingAction,
+    Level,
     failed,
     head_name,
     ok,
@@ -145,9 +147,17 @@ async def _examine_members(
         len(voters),
         sum(bool(member.healthy) for member in voters),
         tuple(
-            DatabaseMember(member.head_uid, member.is_voter, member.is_leader, bool(member.healthy), member.lags)
+            DatabaseMember(
+                member.head_uid,
+                member.is_voter,
+                member.is_leader,
+                bool(member.healthy),
+                member.lags,
+                member.is_unchecked,
+            )
             for member in members
         ),
+        sum(member.is_unchecked for member in voters),
     )
     with_agent = {uid: head for uid, head in read_members().heads.items() if head.url}
     statuses = heads.cluster_view().statuses
@@ -247,10 +257,14 @@ def check_members(
     which may include members that do not answer here.
     """
     voters = [member for member in members if member.is_voter]
-    unhealthy = [member.head_uid for member in voters if not member.healthy]
+    unchecked = [member.head_uid for member in voters if member.is_unchecked]
+    unhealthy = [member.head_uid for member in voters if not member.healthy and not member.is_unchecked]
     quorum = len(voters) // 2 + 1
     lagging = [member.head_uid for member in voters if member.lags]
-    count = f"{len(voters) - len(unhealthy)} of {len(voters)} voters {'keep up' if lagging else 'answer'}"
+    predicate = "keep up" if lagging else "answer"
+    if unchecked:
+        predicate = "may keep up" if lagging else "are connected"
+    count = f"{len(voters) - len(unhealthy)} of {len(voters)} voters {predicate}"
     finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy], count, set(heads) - {*up})
     absent = [uid for uid in unhealthy if uid not in up]
     has_quorum = len(voters) - len(unhealthy) >= quorum
@@ -286,11 +300,13 @@ def check_members(
         is_joining = any(uid in starting and uid not in down for uid in others)
         hint = "wait a minute: another head is joining" if is_joining else "see the finding about the third head"
         finding = reword(finding, todo=hint)
-    found = [finding]
+    found = [_describe_unchecked(uid, in_maintenance=uid in maintenance) for uid in unchecked]
+    if not unchecked or finding.level is not Level.OK:  # Otherwise it is not known how many may fail.
+        found.insert(0, finding)
     needs_voter = len(voters) < wanted_voters(len(heads))
     for member in members:
-        if member.is_voter or (member.healthy and not needs_voter):  # A surplus head has a copy without a vote.
-            continue
+        if member.is_voter or ((member.healthy or member.is_unchecked) and not needs_voter):
+            continue  # A surplus head has a copy without a vote.
         answers = member.healthy or member.lags
         detail = "its member has no vote" + (": it has not caught up" if answers else ", and does not answer")
         advice = advise(member.head_uid) if member.head_uid in heads else _HEAD_WAS_REMOVED
@@ -301,6 +317,17 @@ def check_members(
             detail = "it has no member of the database"
             found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
+
+
+def _describe_unchecked(uid: str, *, in_maintenance: bool) -> Finding:
+    detail = "its etcd is connected, but cannot be checked through its agent"
+    if in_maintenance:
+        return ok(_MEMBERS, uid, f"{detail}; in maintenance")
+    todo = Message(
+        "run there `{}`. If the agent runs, check the firewalls between the heads",
+        command("systemctl", "status", AGENT_UNIT, on=uid),
+    )
+    return warning(_MEMBERS, uid, detail, todo, cause="member-unreachable", items=[uid])
 
 
 def _advise_running_heads(peer_port: int) -> Message:

@@ -46,6 +46,8 @@ class DatabaseMember(Struct, frozen=True):
     answers: bool
     lags: bool = False
     """It answers, but has not applied the committed writes."""
+    unchecked: bool = False
+    """It is connected to this head's member, but cannot be asked through its agent."""
 
 
 class MembersLine(Struct, frozen=True):
@@ -55,6 +57,8 @@ class MembersLine(Struct, frozen=True):
     well: int
     all: tuple[DatabaseMember, ...] = ()
     """Also the members without a vote."""
+    unchecked: int = 0
+    """The other voters that are connected, but cannot be asked through their agents."""
 
 
 class ServicesLine(Struct, frozen=True):

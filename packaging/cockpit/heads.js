@@ -29,6 +29,8 @@ const hearing = (others, ages, timeout, nameOf) => others.length ? element("span
 function role(one) {
     if (!one)
         return "–";
+    if (one.unchecked)
+        return "not checked";
     if (!one.answers)
         return element("span", { class: "failed" }, "does not answer");
     return one.leader ? "leader" : one.voter ? "voter" : "learner";
@@ -38,6 +40,8 @@ function database(report) {
     if (!report?.database)
         return "";
     const { members, standing } = report;
-    const answering = members ? `, ${members.well} of ${members.voters} voters answer` : "";
+    let answering = members ? `, ${members.well} of ${members.voters} voters answer` : "";
+    if (members?.unchecked)
+        answering = `, ${members.voters} voters: ${members.well} well, ${members.unchecked} not checked`;
     return `database: ${report.database.kind}${answering}${standing === "minority" ? ", no majority" : ""}`;
 }

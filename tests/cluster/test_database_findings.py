@@ -19,6 +19,7 @@ from agent.heads.clock_findings import check_clocks
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.findings import HeadFacts, check_head_states, check_names
 from agent.records.etcd.errors import NoQuorum
+from tests.support.agents.cluster_heads import cluster_heads, form_cluster
 
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)
@@ -156,3 +157,29 @@ def test_a_disk_that_hangs_is_reported_within_minutes() -> None:
     _, finding = check_database(DatabaseFacts("etcd", 10**6, None, copy_age=200.0))
     assert "hangs" in str(finding.todo)
     assert len(check_database(DatabaseFacts("etcd", 10**8, None, copy_age=90.0))) == 1
+
+
+def test_a_connected_member_behind_a_silent_agent_is_not_said_to_fail():
+    unchecked = EtcdMemberStatus("c", "https://c:52392", healthy=False, is_unchecked=True)
+    found = [member("a"), member("b"), unchecked]
+    (finding,) = check_members(found, HEADS[:3], "a", up="ab", down="c", can_write=True)
+    assert (finding.level, finding.subject, finding.cause) == (Level.WARNING, "c", "member-unreachable")
+    assert finding.detail == "its etcd is connected, but cannot be checked through its agent"
+    (finding,) = check_members(found, HEADS[:3], "a", up="ab", maintenance="c", can_write=True)
+    assert finding.level is Level.OK
+
+    found[1] = member("b", well=False)
+    down, _ = check_members(found, HEADS[:3], "a", up="a", down="bc", can_write=True)
+    assert (down.subject, down.cause) == ("b", "member-down")
+    assert down.detail.startswith("2 of 3 voters are connected; if another one fails")
+
+
+@pytest.mark.release
+async def test_etcd_tells_which_members_are_connected(tmp_path):
+    async with cluster_heads(tmp_path, 3) as heads:
+        await form_cluster(*heads)
+        await heads[0].wait_for_voters(*heads)
+        async with heads[2].agent_stopped():
+            shown = (await heads[0].ctl("status")).stdout
+    assert "3 voters, 1 not checked" in shown, shown
+    assert "2 of 3 voters" not in shown

@@ -42,6 +42,8 @@ REFUSAL_TIMEOUT = 20.0
 SECOND_VOTE_TIMEOUT = 8.0
 """Seconds for which an eviction tries to remove one of two voters first. Then the head loses its access anyway."""
 _RETRY_DELAY = 0.3
+_METRICS_TIMEOUT = 0.25
+"""Seconds. With STATUS_TIMEOUT, it must fit into a check of the doctor."""
 _CHANGES_OF_VOTES = (MemberAction.PROMOTE, MemberAction.MOVE_LEADER)
 
 
@@ -104,7 +106,18 @@ class MemberChanger:
             found = await self.progress.probe(listed)
         else:
             found = await self.progress.observe(listed, max(STATUS_TIMEOUT / 2, ends - self._clock.monotonic()))
-        return [self._describe(member, found.get(member.id)) for member in listed]
+        members = [self._describe(member, found.get(member.id)) for member in listed]
+        if probe or len(found) == len(listed):
+            return members
+        unchecked = await self._list_connected() - found.keys()
+        return [replace(member, is_unchecked=member.id in unchecked) for member in members]
+
+    async def _list_connected(self) -> set[int]:
+        """Return the ids of the members that are known to be connected to that of this head, which has a quorum."""
+        if self._store.has_quorum and (url := self._client_url()):
+            with contextlib.suppress(AgentError):
+                return await self._client.list_connected_peers(url, _METRICS_TIMEOUT)
+        return set()
 
     async def status(self, url: str | None) -> StatusResponse | None:
         """Return the state of the member at `url`. None if it does not answer."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from io import BytesIO
 from typing import Any, TypeVar
@@ -57,6 +58,7 @@ PAGE_TIMEOUT = 10.0
 """Seconds for one page. All records together have about 16 MiB (`agent.records.change_checks`)."""
 _STREAMED_BODY_SIZE = 2**18
 """Bytes above which aiohttp gets the body as a file, because it sends a file in pieces."""
+_ACTIVE_PEER = re.compile(rb'\netcd_network_active_peers\{[^}]*Remote="([0-9a-f]+)"[^}]*\} [1-9]')
 _REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
 """clientv3's WithRequireLeader: a member without a leader refuses at once. etcd logs each request that times out."""
 
@@ -181,6 +183,22 @@ class EtcdClient:
         if kind is not StatusResponse:  # A member whose disk hangs answers this too.
             self.endpoints.mark_healthy(url)
         return answer
+
+    async def list_connected_peers(self, url: str, seconds: float) -> set[int]:
+        """Return the ids of the members that are connected to the one at `url`. Raises Unavailable.
+
+        Only etcd's metrics have this. It drops a connection after five silent seconds.
+        """
+        uncompressed = {"Accept-Encoding": "identity"}
+        try:
+            async with (
+                asyncio.timeout(seconds),
+                self.session.get(f"{url}/metrics", headers=uncompressed, **self.tls_options(url)) as answer,
+            ):
+                metrics = await answer.read()
+        except (OSError, aiohttp.ClientError) as err:
+            raise Unavailable(f"cannot read the metrics of etcd: {describe_error(err)}") from err
+        return {int(member_id, 16) for member_id in _ACTIVE_PEER.findall(metrics)}
 
     async def status(self, url: str, seconds: float = ATTEMPT_TIMEOUT) -> StatusResponse:
         """Return the state of one member. Raises Unavailable."""

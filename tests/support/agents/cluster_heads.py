@@ -50,6 +50,8 @@ class ClusterHead(LocalHead):
         """Run the agent until `stop`, and again after each restart."""
         while not self._stopped:
             async with self._running:
+                if self._stopped:  # While it waited for the end of `agent_stopped`.
+                    break
                 self.end.clear()
                 async with self.running():
                     self.starts += 1
