@@ -442,6 +442,19 @@ async def test_a_member_does_not_follow_a_head_that_was_installed_anew(
     assert member.is_unchanged
 
 
+@pytest.mark.parametrize(("key_of_other", "may_join"), [(HEADS[OTHER].key_sha256, True), ("e" * 64, False)])
+async def test_a_member_follows_a_reinstalled_head_that_has_joined_a_recovered_one(member, key_of_other, may_join):
+    await member.store.commit(IMAGE)
+    member.store.staleness = NO_QUORUM
+    member.inviting.uid = PEER
+    member.inviting.heads[PEER] = {**to_builtins(HEADS[PEER]), "key_sha256": "f" * 64}
+    member.inviting.heads[OTHER] = {**to_builtins(HEADS[OTHER]), "key_sha256": key_of_other}
+    assert await member.refusal(member.manager.join(INVITATION)) == "joined-elsewhere"
+    with contextlib.suppress(Conflict):
+        await member.manager.join(FORCED)
+    assert member.restarts == may_join
+
+
 async def test_a_head_does_not_join_if_another_has_just_joined_it(member: Member) -> None:
     await member.store.commit(Delete(Kind.HEAD, PEER), Delete(Kind.HEAD, OTHER))
     await member.registry.load()

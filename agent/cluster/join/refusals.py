@@ -17,8 +17,11 @@ def find_reinstalled_head(members: ClusterMembers, info: ClusterInfo, cluster: J
     """Return the uid that the head of `info` has in this head's cluster, if it has lost its state since.
 
     Such a head has its former uid or URL, but new keys and a new cluster. After a leave or a recovery it has its keys.
+    None if a former partner is in that cluster with its keys: it may have recovered the records, and added that head.
     """
-    if info.cluster == members.cluster:
+    partner_keys = [one.key_sha256 for uid, one in members.heads.items() if uid != members.self_uid and one.key_sha256]
+    has_former_partner = any(record.get("key_sha256") in partner_keys for record in cluster.heads.values())
+    if info.cluster == members.cluster or has_former_partner:
         return None
     new = cluster.heads.get(info.uid, {})
     for uid, known in members.heads.items():
