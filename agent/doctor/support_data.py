@@ -7,6 +7,7 @@ import re
 import subprocess
 from pathlib import Path
 
+from agent.config.auto_file import AUTO_PATH
 from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.log.journal_query import journalctl_environment
@@ -49,13 +50,20 @@ _SECRETS = (
 
 def collect_files(configuration: Path) -> dict[str, str]:
     """Return the files by name. Blocks."""
-    try:
-        text = configuration.read_text("utf-8", "replace")
-    except OSError as err:
-        text = f"cannot read {configuration}: {err.strerror}\n"
+    files = {"head-agent.ini": _read_configuration(configuration)}
+    auto = configuration.with_name(AUTO_PATH.name)
+    if os.path.exists(auto):
+        files[auto.name] = _read_configuration(auto)
     is_dev = os.path.exists(configuration.with_name(DEV_MARKER))
-    journal = _read_end(configuration.with_name(DEV_LOG)) if is_dev else _read_journal()
-    return {"head-agent.ini": redact_secrets(text), "journal.txt": redact_secrets(journal)}
+    files["journal.txt"] = _read_end(configuration.with_name(DEV_LOG)) if is_dev else _read_journal()
+    return {name: redact_secrets(text) for name, text in files.items()}
+
+
+def _read_configuration(path: Path) -> str:
+    try:
+        return path.read_text("utf-8", "replace")
+    except OSError as err:
+        return f"cannot read {path}: {err.strerror}\n"
 
 
 def redact_secrets(text: str) -> str:

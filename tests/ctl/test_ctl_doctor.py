@@ -94,6 +94,7 @@ def test_a_report_has_all_heads_and_no_secret(tmp_path: Path) -> None:
     config.write_text(
         config.read_text().replace("[files]\n", "[files]\nplatform_url = https://admin:hunter2@base.example\n")
     )
+    config.with_name("head-agent.auto.ini").write_text("[etcd]\nclient_port = 22391\n")
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "--json", "report", str(archive), "--config", str(config))
     assert done.returncode == ExitStatus.DEGRADED, done.stderr
@@ -107,6 +108,7 @@ def test_a_report_has_all_heads_and_no_secret(tmp_path: Path) -> None:
     assert found[f"{TWO}/journal.txt"] == "of two"
     assert "1 check, 0 failed, 1 warning." in found[f"{TWO}/doctor.txt"]
     assert "***@base.example" in found[f"{ONE}/head-agent.ini"]
+    assert "client_port = 22391" in found[f"{ONE}/head-agent.auto.ini"]
     assert "hunter2" not in "".join(found.values())
 
 
