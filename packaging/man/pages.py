@@ -167,6 +167,12 @@ def configuration_page() -> Iterator[str]:
         "defaults. Unknown keys are refused. To apply changes: `cw-headctl setup`. To only check the file: "
         "`clusterware-head-agent --check-config`."
     )
+    yield ".PP"
+    yield prose(
+        "`[head] uid`, `[auth] ssh_key` and `[etcd] client_port` are exceptions. If this file lacks one, the value in "
+        "`head-agent.auto.ini` counts, where `cw-headctl setup` stores what it chose or found in use. To return to a "
+        "default, write it into this file."
+    )
     for name, section in (SECTIONS | REPEATED).items():
         header = f"{name} NAME" if name in REPEATED else name
         yield from (f'.SH "[{escaped(header)}]"', prose(str(section.__doc__)))
