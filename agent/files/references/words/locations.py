@@ -14,14 +14,15 @@ from agent.files.references.words.scanner import NFS_ORIGIN, scan_line
 from agent.files.references.words.word import Line, Scan
 
 _HINT = re.compile(r":[\\\"']?/|::\w|//\w")
-_START = r"""(?<![^\s"'=,@(>#])"""
-_HOST = r"(\w[\w.-]*+|\[[\w:.%]++\]|\$\w++|\$\{\w++\})"
-_REMOTE_PATH = re.compile(_START + _HOST + r"""(?:\(\d+\))?["']?:["']?/(?!/|[^\s:]*+:/)""")
+_START = r"""(?:(?<![^\s"'=,;@(\[>#])|(?<=:-|\s:))"""
+"""Also after `${name:-`, and after the colon with which an automounter map starts an SMB share."""
+_HOST = r"(\[[\w:.%]++\]|(?=[\w$])(?:[\w.-]|\$\w|\$\{\w[^{}\s]*+\})++)"
+_REMOTE_PATH = re.compile(_START + _HOST + r"""(?:\(\d+\))?["']?:["']?/(?!/|[^\s:,]*+:/)""")
 """An automounter map may give a host a weight. A further `:/` means a list of local paths, as in `passwd`."""
-_COMPUTED_HOST = re.compile(r"(?:\$\([^()]*+\)|`[^`]*+`|\{\{[^{}]*+\}\}|\$\{\w++:-[^{}]*+\})(?=:/)")
+_COMPUTED_HOST = re.compile(r"(?:\$\([^()]*+\)|`[^`]*+`|\{\{[^{}]*+\}\}|\$\{\w++:-[^{}]*+\})[\w.-]*+(?=:/)")
 _RSYNC_MODULE = re.compile(_START + _HOST + r"::(?=\w)")
 _SMB_SHARE = re.compile(_START + "//" + _HOST + "/")
-_NOT_REMOTE = re.compile(r"|localhost|file|unix|\$\{?\w*(?:PATH|DIRS)\}?")
+_NOT_REMOTE = re.compile(r"|localhost|file|unix|\$\{?\w*(?:PATH|DIRS)\b.*")
 
 
 def scan_locations(text: str) -> Scan:
@@ -60,4 +61,5 @@ def _format_origin(found: re.Match[str]) -> str:
     """Return the start of a URL on a host. Words have no scheme, so any will do."""
     if _NOT_REMOTE.fullmatch(found[1]):
         return found[0]
-    return f" nfs://{found[1]}/"
+    host = "$host" if "$" in found[1] else found[1]
+    return f" nfs://{host}/"
