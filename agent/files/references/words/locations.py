@@ -6,7 +6,7 @@ A node reaches the store over the network. The other words of its configuration 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from agent.files.references.budget import checkpoint
 from agent.files.references.words.lines import iter_written_lines
@@ -23,19 +23,18 @@ _COMPUTED_HOST = re.compile(r"(?:\$\([^()]*+\)|`[^`]*+`|\{\{[^{}]*+\}\}|\$\{\w++
 _RSYNC_MODULE = re.compile(_START + _HOST + r"::(?=\w)")
 _SMB_SHARE = re.compile(_START + "//" + _HOST + "/")
 _NOT_REMOTE = re.compile(r"|localhost|file|unix|\$\{?\w*(?:PATH|DIRS)\b.*")
+_ASSIGNMENT = re.compile(r"""\b(\w++)=["']?(?:\$\{\w++:-)? ?(\w++://(?:\$\{[^{}]*+\}|\$\([^()]*+\)|[^\s"';(){}])++)""")
+_VARIABLE = re.compile(r"\$(\w++)|\$\{(\w++)\}")
+_MAX_VALUE_LENGTH = 256
+_MAX_EXPANSIONS = 20
+"""Variables in one line. With `_MAX_VALUE_LENGTH`, it bounds the growth of a line."""
 
 
 def scan_locations(text: str) -> Scan:
     """Return the paths of the network locations in a text, each with its host."""
     numbers: dict[Line, int] = {}
     images = set[str]()
-    for number, written in iter_written_lines(text):
-        checkpoint()
-        if not _HINT.search(written):
-            continue
-        rewritten = _rewrite_as_urls(written)
-        if "://" not in rewritten:
-            continue
+    for number, rewritten in _iter_lines_with_urls(text):
         words, keys = scan_line(rewritten.strip())
         if line := tuple(word for word in words if not _NOT_REMOTE.fullmatch(word.host or "")):
             numbers.setdefault(line, number)
@@ -47,6 +46,23 @@ def has_new_words(scan: Scan, others: Iterable[Scan]) -> bool:
     """Return whether a scan has a word that none of the others has."""
     known = {word for other in others for line in other.lines for word in line}
     return not all(map(known.issuperset, scan.lines))
+
+
+def _iter_lines_with_urls(text: str) -> Iterator[tuple[int, str]]:
+    """Yield the numbered lines that have a location, also in a shell variable that the text has set."""
+    variables: dict[str, str] = {}
+
+    def expand(line: str) -> str:
+        if not variables:
+            return line
+        return _VARIABLE.sub(lambda found: variables.get(found[1] or found[2], found[0]), line, _MAX_EXPANSIONS)
+
+    for number, written in iter_written_lines(text):
+        checkpoint()
+        line = expand(_rewrite_as_urls(written) if _HINT.search(written) else written)
+        if "://" in line:
+            variables |= {name: url for name, url in _ASSIGNMENT.findall(line) if len(url) <= _MAX_VALUE_LENGTH}
+            yield number, expand(line)  # A line may use what it has just set.
 
 
 def _rewrite_as_urls(line: str) -> str:
