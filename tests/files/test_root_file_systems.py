@@ -208,3 +208,18 @@ async def test_the_end_of_a_guess_has_no_software_read(path):
     setup.store.put("ks/node.ks", b"text")
     search = await setup.all_references.search()
     assert list(search.explain_needed([f"node/{path}", DRIVER])) == [f"node/{path}"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text", "expected"),
+    [
+        ("*/opt/site", DOWNLOAD, True),
+        ("node/opt/*", DOWNLOAD, True),
+        ("node/opt/site/*", DOWNLOAD, True),
+        ("node/opt/*", COPY, False),
+    ],
+)
+async def test_a_small_tree_of_software_that_keep_matches_with_a_star(pattern, text, expected):
+    setup = make_root({**sources("opt/site"), "opt/site/roles/gpu.py": text}, boot="text")
+    setup.set(keep=(pattern,))
+    assert await keeps_driver(setup) == expected

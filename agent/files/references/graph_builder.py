@@ -172,7 +172,8 @@ class GraphBuilder:
             }
             explicit, for_locations = divide_kept(graph.index, self._scope, kept)
             for path in for_locations:
-                walk.frontier.queue_for_locations(path, [path])
+                below = (file for directory in graph.index.walk(path) for file in graph.index.files.get(directory, ()))
+                walk.frontier.queue_for_locations(path, [path, *below])
             for path, protection in kept.items():
                 match = Match(protection.pattern, frozenset([path]), is_explicit=path in explicit)
                 found |= dict.fromkeys(walk.frontier.list_texts(match), protection.referrer)

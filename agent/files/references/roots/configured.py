@@ -14,7 +14,7 @@ from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.scope import Scope, is_boot_file, spells_system_directory
+from agent.files.references.match.scope import Scope, Zone, is_boot_file, is_small_tree, spells_system_directory
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
 from agent.files.wire import FileReferrer
@@ -131,9 +131,10 @@ def list_unmatched(index: StoreIndex, unsearched: KeepPatterns, known: Iterable[
 
 
 def divide_kept(index: StoreIndex, scope: Scope, kept: Mapping[str, Protection]) -> tuple[set[str], set[str]]:
-    """Return the kept paths that count as explicit edges, and the files of which only network locations count."""
+    """Return the kept paths that count as explicit edges, and those in which only network locations count."""
     explicit = {path for path, protection in kept.items() if "*" not in protection.pattern}
     files = set[str]()
+    trees = set[str]()
     for path in kept.keys() - explicit:
         checkpoint(path)
         if not scope.is_installed(path):
@@ -142,9 +143,11 @@ def divide_kept(index: StoreIndex, scope: Scope, kept: Mapping[str, Protection])
             explicit.add(path)
         elif path not in index.subdirectories:
             files.add(path)
+        elif scope.zone_of(path) is Zone.SOFTWARE and is_small_tree(index, path):
+            trees.add(path)
     counts = Counter(kept[path] for path in files)
     explicit.update(path for path in files if counts[kept[path]] <= MAX_KEPT_SYSTEM_FILES)
-    return explicit, files - explicit
+    return explicit, trees | (files - explicit)
 
 
 def match_files(
