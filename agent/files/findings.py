@@ -228,10 +228,10 @@ def check_keep_patterns(unmatched: Sequence[str], key: str = "keep") -> list[Fin
     todo = Message(
         "correct or remove it in [files] {}, then run `{}`", key, systemctl("reload", "clusterware-head-agent")
     )
-    return [
-        warning("files to keep", part, "matches no file, so it protects nothing", todo, cause="pattern-unmatched")
-        for part in unmatched
-    ]
+    detail = "matches no file, so it protects nothing"
+    if key == "unsearched":  # An absolute path may still protect its namesakes.
+        detail = "matches no file, so it excludes nothing from the search"
+    return [warning("files to keep", part, detail, todo, cause="pattern-unmatched") for part in unmatched]
 
 
 def check_platform_token(path: str, expires: datetime | None, now: datetime) -> Finding:

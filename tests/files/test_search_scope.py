@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.ctl.images.kept_files import format_kept
+from agent.files.findings import check_keep_patterns
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES, ScanFilter
@@ -168,3 +169,12 @@ async def test_a_pattern_that_matches_nothing_is_named():
     meta = (await setup.service.find_unused()).meta
     assert meta["unmatched_unsearched"] == ["mirror/conda", "/store/conda"]
     assert "`mirror/conda` of [files] unsearched matches no file" in repr(format_kept(meta))
+
+
+async def test_an_unmatched_path_that_still_keeps_files_is_not_said_to_protect_nothing():
+    setup = make_site("text", "mirrors/conda/a-1.conda")
+    setup.set(unsearched=("/store/conda",))
+    result = await setup.service.find_unused()
+    (finding,) = check_keep_patterns(result.meta["unmatched_unsearched"], "unsearched")
+    assert result.unused == []
+    assert "protects nothing" not in str(finding.detail)
