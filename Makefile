@@ -26,11 +26,11 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 ifeq ($(shell id -u),0)
 # Only root on Debian gets the missing packages and programs. Elsewhere, the tests that need them are left out.
 installs := $(shell grep -sx ID=debian /etc/os-release)
-else ifneq ($(filter test-release test-rare test-against-release record-release,$(MAKECMDGOALS)),)
+else ifneq ($(filter test-release test-rare test-against-release record-release record-daemons,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate record-release coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
@@ -41,6 +41,7 @@ help:
 	@echo 'make test-against-release COMMIT=...  the black-box tests of that release, against these programs (TESTS=)'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
+	@echo 'make record-daemons  make real daemons fail in a booted head, and record their journal entries (DAEMONS=)'
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
 	@echo 'make lint          ruff, mypy, import-linter'
 	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, SITES=, PARSER_SECONDS=, CRASH_POINTS=, HOURS=, SEED=)'
@@ -140,6 +141,11 @@ build/repository: tests/setup/fetch-repository | .venv/release
 	$(say) 'Fetching the packages that the manual installs'
 	@tests/setup/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
 
+build/daemons: | release-packages
+	$(say) 'Fetching the daemons whose failures are recorded'
+	@tests/setup/fetch-repository $@ --no-install-recommends apache2 bind9 chrony dnsmasq haproxy isc-dhcp-server \
+	    mariadb-server munge nginx openssh-server redis-server slurmctld tftpd-hpa
+
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'
 	@tests/setup/fetch-program $@ /usr/sbin chrony $(or_leave_out)
@@ -228,6 +234,9 @@ test-against-release: setup
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'
+
+record-daemons: setup build/daemons
+	@tests/with-tmp $(python) -m tests.services.daemons.record $(DAEMONS)
 
 # The daemons on booted heads are measured too.
 coverage: setup

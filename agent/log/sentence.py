@@ -5,6 +5,7 @@
     {fact}           a name or a number; of a list, the first few. The uid of a head gives its name
     {fact:all}       every item of a list
     {fact:text}      prose, such as a reason or the output of a program
+    {fact:quote}     the words of another program, always in double quotes
     {fact:uid}       a head with its name and its uid
     {fact:unit}      a unit without `.service`
     {fact:bytes}     a size
@@ -117,6 +118,8 @@ def _format_fact(key: str, value: Any, style: str) -> str:
 def _format_item(key: str, value: Any, style: str) -> str:
     if isinstance(value, int | float):
         return _format_number(value, style)
+    if style == "quote":
+        return _quote(str(value))
     if style == "text" or isinstance(value, Worded):
         return _format_text(Message.of(value))
     if key not in FILENAME_FACTS and (name := HEAD_NAMES.by_uid.get(value)):

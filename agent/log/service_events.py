@@ -2,7 +2,7 @@
 
 from agent.log.sentence import Event
 
-_EXIT = "{unit:unit} {summary:text}<, {total_exits} times><: {error_line:text}>"
+_EXIT = "{unit:unit} {summary:text}<, {total_exits} times><: {quotes:quote}>"
 
 SERVICE_EVENTS = {
     "Crash loop ended": Event("d3c6b7160f12419590805f8208fb38d2", "{unit:unit} is {state}, after {total_exits:#exit}"),

@@ -64,6 +64,7 @@ _SIGNALLED_PROPERTIES = {
         "ActiveState",
         "SubState",
         "Job",
+        "InvocationID",
         "FreezerState",
         "ConditionResult",
         "ConditionTimestamp",
@@ -147,6 +148,8 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
         fields["main_exit"] = format_exit(values["ExecMainCode"], values.get("ExecMainStatus", 0))
     if fields.get("sub_state") == "running":
         fields["had_process"] = True
+    if "InvocationID" in values:
+        fields["invocation_id"] = bytes(values["InvocationID"]).hex()
     if "Job" in values:
         fields["job_id"] = values["Job"][0]
     if "active_state" in fields:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
@@ -63,6 +63,8 @@ class Unit:
     """A signal ended its last main process."""
     main_exit: str = ""
     """How its main process ended, such as `signal KILL`. Empty while it runs, or if the agent got no signal of it."""
+    invocation_id: str = field(default="", compare=False)
+    """The ID of its present or last run, as in the journal. Empty if the agent got no signal of it."""
     refuses_start: bool = False
     """RefuseManualStart=."""
     refuses_stop: bool = False

@@ -54,10 +54,11 @@ from agent.records.etcd.key_layout import KeyLayout
 from agent.services.actions.request import parse_request
 from agent.services.health.dns_query import DnsQuery
 from agent.services.health.udp_probes import _read_ntp
-from agent.services.journal.last_lines import select_lines
+from agent.services.journal.excerpt import select_excerpt
 from agent.services.journal.reader import parse_entry
 from agent.services.saved_state import SavedStateFile
 from agent.services.wire import ServiceAction
+from agent.systemd.units import Unit
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.key_checks import check_ca_pem, ssh_fingerprint
 from agent.tls.peer_certificate import PeerCertificate
@@ -311,7 +312,7 @@ PARSERS = {
     ),
     "journal": (
         documents({"MESSAGE": "error: token=a", "PRIORITY": "3", "_PID": None}, {"MESSAGE": [[97, 255], "b"]}),
-        Parser(lambda line: select_lines([parse_entry(line)]), (ValueError, *JSON_ERRORS)),
+        Parser(lambda line: select_excerpt(Unit("a.service"), [parse_entry(line)]), (ValueError, *JSON_ERRORS)),
     ),
     "state files": (
         documents(

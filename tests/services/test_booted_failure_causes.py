@@ -159,7 +159,7 @@ def test_a_syntax_error_at_each_of_five_starts_takes_a_few_lines(units: UnitFile
     units.head.systemctl("reset-failed", name)
 
     wait_logged(units, f"Crash loop ended: {name} is inactive, after 5 exits")
-    wait_logged(units, f"Service failed: {name} exited with status 1, 5 times: {error}")
+    wait_logged(units, f'Service failed: {name} exited with status 1, 5 times: "{error}"')
     lines = [line for line in units.head.journal()[before:].splitlines() if name in line]
     assert len(lines) <= 8, lines
     assert not [line for line in lines if "is up" in line or "is stopped" in line]

@@ -12,7 +12,6 @@ import pytest
 
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.services.journal.last_lines import select_headline
 from agent.services.restart.incidents import Incident
 from agent.services.state.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
@@ -131,20 +130,6 @@ def test_the_summaries_of_a_crash_loop_become_rare_until_its_cause_changes() -> 
             incident.record_line(now)
             logged.append(now)
     assert logged == [0, 1, 2, 62, 182, 422, 902, 1862, 3782, 7382, 10982, 11500]
-
-
-@pytest.mark.parametrize(
-    ("lines", "headline"),
-    [
-        (["cannot chdir", "a.conf line 3: typo", "errors found"], "a.conf line 3: typo"),
-        (["dial failed", "panic: no ID", "main.go:3"], "panic: no ID"),
-        (['File "a.py", line 3, in main', "KeyError: 1"], "KeyError: 1"),
-        (["version 4", "no leases"], "no leases"),
-        ([f"{STEADY}: Failed with result 'exit-code'."], None),
-    ],
-)
-def test_the_message_has_the_most_telling_line(lines: list[str], headline: str | None) -> None:
-    assert select_headline(Unit(STEADY, result="exit-code"), lines) == headline
 
 
 def test_a_slow_crash_loop_does_not_end_with_each_run() -> None:

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.doctor.finding import Level
-from agent.services.journal.last_lines import MAX_LINE_LENGTH, select_lines
 from agent.services.state.advice import next_command
 from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, Permission, ServiceFacts
@@ -244,29 +243,3 @@ def test_advice_names_no_command_that_is_refused_or_does_nothing(facts):
         if not facts.unit.job_id:
             try_command(f"cw-headctl services {verb} -- {shlex.quote(row.name)}", facts)
     assert row.level is not Level.FAILED or row.state is not ServiceState.READY
-
-
-def lines_of(*messages, **fields):
-    return select_lines({"MESSAGE": message, "_PID": "7", "PRIORITY": "6", **fields} for message in messages)
-
-
-def test_the_error_is_kept_although_other_lines_follow_it():
-    lines = lines_of("version 4", "dhcpd.conf line 3: semicolon expected.", *(f"advice {n}" for n in "abcdefgh"))
-    assert lines == ("dhcpd.conf line 3: semicolon expected.", "advice f", "advice g", "advice h")
-
-
-def test_last_lines_are_short_printable_and_not_those_of_systemd():
-    assert lines_of("\x1b[31mbad\x1b[0m \x1b]0;title\x07\u202e", "x" * 9999, "", "x" * 9999) == (
-        "bad ?]0;title??",
-        "x" * MAX_LINE_LENGTH,
-    )
-    assert lines_of("Failed to start x.", _PID="1") == ()
-
-
-def test_the_warnings_of_systemd_are_kept_if_the_program_has_said_nothing_or_has_not_run():
-    started = {"MESSAGE": "Starting x.", "_PID": "1", "PRIORITY": "6"}
-    warning = {"MESSAGE": "Failed to load environment files", "_PID": "1", "PRIORITY": "4"}
-    earlier = {"MESSAGE": "shutting down", "_PID": "7", "PRIORITY": "6"}
-    assert select_lines([started, warning]) == (warning["MESSAGE"],)
-    assert select_lines([earlier, started, warning]) == (earlier["MESSAGE"],)
-    assert select_lines([earlier, started, warning], has_run=False) == (warning["MESSAGE"],)

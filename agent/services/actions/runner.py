@@ -142,7 +142,7 @@ class ActionRunner:
         for name in others:
             if other := self._find(name):
                 units.append(other)
-        return await self._last_lines.after_exit(units, began)
+        return await self._last_lines.after_action(units, began)
 
     async def _observe(self, action: ServiceAction, unit: str) -> Enablement | int | None:
         """What an action can change: the links of a unit file, or `since` of a unit that runs. Otherwise None."""

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -16,7 +15,8 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError
 from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
-from agent.services.journal.last_lines import START_SLACK, LastLines, select_headline
+from agent.services.journal.excerpt import Excerpt
+from agent.services.journal.last_lines import START_SLACK, LastLines
 from agent.services.restart.incidents import Incident, Incidents
 from agent.services.restart.restarter import Restarter
 from agent.services.state.advice import advise_reading, advise_restart_always
@@ -43,7 +43,7 @@ class _Run:
 
     start: float | None
     """None if it had failed before the agent saw it."""
-    next_start: float = math.inf
+    has_successor: bool = False
     is_stop_requested: bool = False
     reload_job: int = 0
     """The id of the job of its last reload."""
@@ -77,7 +77,7 @@ class _Cause(NamedTuple):
     """What systemd and the journal know about an exit."""
 
     exit_description: str
-    lines: tuple[str, ...]
+    excerpt: Excerpt
 
 
 class ExitLog:
@@ -124,8 +124,7 @@ class ExitLog:
         if _has_failed(old, unit, run) or _has_exited_by_itself(old, unit, run):
             self._record_exit(unit, run)
         elif old is not None and is_between_runs(old) and not is_between_runs(unit):
-            # An exit that waits shares this object. Its lines must end where those of the new run begin.
-            run.next_start = self._clock.now().timestamp()
+            run.has_successor = True  # An exit that waits shares this object.
             self._runs[unit.name] = _Run(_start_of(unit))
             if incident:
                 incident.record_start(is_automatic=unit.restarts > 0 or self._restarter.is_restarting(unit.name))
@@ -206,12 +205,14 @@ class ExitLog:
         unit = ended.unit
         run = ended.run
         when = " during a reload" if run.ended_in_reload else ""
+        quotes = [line.removeprefix(f"{unit.name}: ") for line in cause.excerpt.quotes if has_failed_result(unit)]
         fields = {
             "unit": unit.name,
             "reason": describe_cause(unit, cause.exit_description) + when,
             "summary": summarize_cause(unit, cause.exit_description) + when,
-            "error_line": select_headline(unit, cause.lines),
-            "journal": cause.lines or None,
+            "error_line": " | ".join(quotes) or None,
+            "quotes": quotes or None,
+            "journal": cause.excerpt.lines or None,
             "exits": ended.count if ended.count > 1 else None,
             "total_exits": total if total > 1 else None,
         }
@@ -219,7 +220,7 @@ class ExitLog:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)
         elif has_failed_result(unit):
             log.warning("Service failed", **fields, result=unit.result, todo=Worded(advise_reading(unit.name)))
-        elif run.next_start == math.inf and self._is_missed(unit.name):
+        elif not run.has_successor and self._is_missed(unit.name):
             log.warning("Service exited", **fields, todo=Worded(advise_restart_always(unit.name)))
         else:
             log.info("Service exited", **fields)
@@ -230,17 +231,15 @@ class ExitLog:
         return unit is not None and unit.has_ended and self._states.assess(unit).should_run
 
     async def _read_cause(self, ended: _Exit) -> _Cause:
-        run = ended.run
         description = await self._read_exit(ended)
-        if run.start is None:
-            return _Cause(description, await self._last_lines.of_last_run(ended.unit))
-        return _Cause(description, await self._last_lines.after_exit([ended.unit], run.start, lambda: run.next_start))
+        unit = replace(ended.unit, main_exit=ended.unit.main_exit or description)
+        return _Cause(description, await self._last_lines.after_exit(unit, ended.run.start))
 
     async def _read_exit(self, ended: _Exit) -> str:
         """Only the details know of commands such as ExecStartPre=, but systemd resets them at the next start."""
         with suppress(AgentError):
             details = await self._manager.read_details(ended.unit.name)
-            if details.exit_description and ended.run.next_start == math.inf:
+            if details.exit_description and not ended.run.has_successor:
                 return details.exit_description
         return ended.unit.main_exit
 

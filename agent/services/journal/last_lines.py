@@ -3,40 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import math
-import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from agent.base.errors import AgentError
-from agent.base.formatting import strip_colours
+from agent.services.journal.excerpt import Excerpt, merge_excerpts, select_excerpt
+from agent.services.journal.invocations import select_invocation
 from agent.services.journal.reader import read_entries
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
-from agent.services.state.failure_cause import NOT_STARTED
-from agent.services.state.unit_status import awaits_auto_restart, has_failed_result
+from agent.services.state.unit_status import awaits_auto_restart
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
-MAX_LINE_LENGTH = 300
-_READ_LINES = 60
-"""How many entries are read from the journal."""
-_ERROR_LINES = 5
-"""How many of the last lines that look like errors are shown."""
-_END_LINES = 3
-"""How many of the very last lines are shown, whatever they look like."""
-_ERROR_PRIORITIES = ("0", "1", "2", "3")
-_WARNING_PRIORITIES = (*_ERROR_PRIORITIES, "4")
-_ERROR_WORDS = re.compile(r"(?i)error|fail|fatal|cannot|can't|could not|unable|denied|invalid|no such|\bline \d")
-"""What a program writes to its standard error has the priority `info` in the journal."""
-_PID_FILE_ERROR = re.compile(r"PID file|New main PID")
-"""systemd logs these with the priority `info`, and also for a PID file that only comes late."""
-_NOT_READY_RESULTS = ("protocol", "timeout")
-_SYSTEMD_VERDICT = re.compile(r"Failed with result|Failed to start \S+\.service|Main process exited|Start request rep")
-"""These lines only repeat the result."""
-_TRACEBACK_FRAME = re.compile(r'File ".*", line \d')
-_FATAL_WORDS = re.compile(r"(?i)\b(?:fatal|panic|emerg)\b")
-_FILE_POSITION = re.compile(r"(?i)\bline \d")
+_READ_LINES = 300
+"""How many entries are read from the journal. A stack trace or systemd's cleanup can follow the cause."""
+_MAX_UNITS = 4
+"""Of how many units the result of an action has lines."""
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
@@ -47,13 +30,6 @@ _DOCTOR_TIMEOUT = 1.0
 _MAX_CACHE_AGE = 10.0
 """Seconds after which the lines for the doctor are read again."""
 _NOT_READ = "(its journal has not been read yet)"
-
-
-class _ErrorSigns(NamedTuple):
-    """The reasons to take a line for an error."""
-
-    has_error_word: bool
-    has_error_priority: bool
 
 
 class _CachedRead(NamedTuple):
@@ -77,62 +53,6 @@ class _CachedRead(NamedTuple):
         return self.task.done() and (self.since != unit.since or now - self.began > _MAX_CACHE_AGE)
 
 
-def select_lines(
-    entries: Iterable[Mapping[str, str]], *, has_run: bool = True, was_ready: bool = True
-) -> tuple[str, ...]:
-    """Return the lines that explain a failure best, in their order. They are printable.
-
-    They are those of the program. If it has written none or has not run, they are systemd's warnings.
-    If systemd has waited for it in vain, its complaint about the PID file follows.
-    """
-    entries = list(entries)
-    of_systemd = [entry for entry in entries if not _is_of_program(entry)]
-    lines = _select_errors(filter(_is_of_program, entries)) if has_run else ()
-    if not lines:
-        lines = _select_errors(entry for entry in of_systemd if entry.get("PRIORITY") in _WARNING_PRIORITIES)
-    if not was_ready:
-        lines += _select_errors(entry for entry in of_systemd if _PID_FILE_ERROR.search(entry["MESSAGE"]))
-    return tuple(dict.fromkeys(lines))
-
-
-def select_headline(unit: Unit, lines: Sequence[str]) -> str | None:
-    """Return the one of the selected lines that most likely names the cause of a failure."""
-    if not has_failed_result(unit) or unit.main_exit == "signal KILL":
-        return None  # The program had no error to report, or no time.
-    lines = [line.removeprefix(f"{unit.name}: ") for line in lines]
-    lines = [line for line in lines if not _SYSTEMD_VERDICT.match(line) and not _TRACEBACK_FRAME.match(line)]
-    patterns = [_FILE_POSITION, _FATAL_WORDS, _ERROR_WORDS]
-    if unit.result in _NOT_READY_RESULTS:
-        patterns.insert(1, _PID_FILE_ERROR)
-    for pattern in patterns:
-        # Later errors tend to be consequences of the first.
-        if line := next(filter(pattern.search, lines), None):
-            return line
-    return lines[-1] if lines and unit.result == "exit-code" else None
-
-
-def _is_of_program(entry: Mapping[str, str]) -> bool:
-    return entry.get("_PID") != "1"
-
-
-def _select_errors(entries: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
-    lines: dict[str, _ErrorSigns] = {}
-    for entry in entries:
-        has_error_priority = entry.get("PRIORITY") in _ERROR_PRIORITIES
-        for raw in strip_colours(entry["MESSAGE"]).expandtabs(1).splitlines():
-            if line := _make_printable(raw):
-                lines.pop(line, None)  # A repeated line counts once, at its last position.
-                lines[line] = _ErrorSigns(bool(_ERROR_WORDS.search(line)), has_error_priority)
-    errors = [line for line, signs in lines.items() if any(signs)]
-    errors.sort(key=lambda line: lines[line].has_error_word)  # A word is the better sign, so such lines are kept.
-    chosen = {*errors[-_ERROR_LINES:], *list(lines)[-_END_LINES:]}
-    return tuple(line for line in lines if line in chosen)
-
-
-def _make_printable(line: str) -> str:
-    return "".join(char if char.isprintable() else "?" for char in line.strip()[:MAX_LINE_LENGTH])
-
-
 class LastLines:
     """The reader of services' last lines. If the journal cannot be read, the one line of the result says so."""
 
@@ -142,11 +62,15 @@ class LastLines:
         self._slots = asyncio.Semaphore(2)
         self._reads: dict[str, _CachedRead] = {}
 
-    async def after_exit(
-        self, units: Sequence[Unit], start: float, end: Callable[[], float] = lambda: math.inf
-    ) -> tuple[str, ...]:
-        """Return the lines of units that have just ended, from `start` to `end()`, in seconds since 1970."""
-        return await self._read(units, start, end, _WRITE_DELAYS)
+    async def after_exit(self, unit: Unit, start: float | None) -> Excerpt:
+        """Explain a run that has just ended. `start` is in seconds since 1970, or None for a run that ended earlier."""
+        if start is None:
+            return await self._read(unit, await self._find_start(unit), (0.0,))
+        return await self._read(unit, start, _WRITE_DELAYS)
+
+    async def after_action(self, units: Sequence[Unit], start: float) -> tuple[str, ...]:
+        """Return the lines of the units for which an action has failed."""
+        return merge_excerpts(await asyncio.gather(*(self.after_exit(unit, start) for unit in units[:_MAX_UNITS])))
 
     async def of_last_runs(self, units: Sequence[Unit]) -> dict[str, tuple[str, ...]]:
         """Return the lines of each unit. A read that takes long continues, and the next call has its result."""
@@ -174,6 +98,9 @@ class LastLines:
 
     async def of_last_run(self, unit: Unit) -> tuple[str, ...]:
         """Return what a unit has written since its last start."""
+        return (await self.after_exit(unit, None)).lines
+
+    async def _find_start(self, unit: Unit) -> float:
         start = 0.0
         with suppress(AgentError):
             details = await self._manager.read_details(unit.name)
@@ -181,27 +108,20 @@ class LastLines:
         # The present run may not have failed yet. To systemd, the wait for a restart is a part of the next run.
         if (unit.restarts and not unit.has_ended) or awaits_auto_restart(unit):
             start -= CRASH_LOOP_WINDOW
-        return await self._read([unit], start, lambda: math.inf, (0.0,))
+        return start
 
-    async def _read(
-        self, units: Sequence[Unit], start: float, end: Callable[[], float], delays: Sequence[float]
-    ) -> tuple[str, ...]:
-        """Read after each of the delays, until there are lines of a program."""
-        names = [unit.name for unit in units]
-        has_run = all(unit.result != NOT_STARTED for unit in units)
+    async def _read(self, unit: Unit, start: float, delays: Sequence[float]) -> Excerpt:
+        """Read after each of the delays, until there are lines of the program."""
         entries: list[dict[str, str]] = []
         for delay in delays:
             await asyncio.sleep(delay)
             try:
                 async with asyncio.timeout(_READ_TIMEOUT), self._slots:
-                    entries = await read_entries(names, _READ_LINES, user_units=self._user_units)
+                    entries = await read_entries([unit.name], _READ_LINES, user_units=self._user_units)
             except AgentError as err:
-                return (f"(its journal cannot be read: {err.reason})",)
+                return Excerpt((f"(its journal cannot be read: {err.reason})",))
             except TimeoutError:
-                return (f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",)
-            # With --since, journalctl 252 prints the first lines, not the last.
-            entries = [entry for entry in entries if start <= int(entry["__REALTIME_TIMESTAMP"]) / 1e6 < end()]
-            if any(map(_is_of_program, entries)):
+                return Excerpt((f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",))
+            if select_invocation(unit, entries, start).output:
                 break
-        was_ready = all(unit.result not in _NOT_READY_RESULTS for unit in units)
-        return select_lines(entries, has_run=has_run, was_ready=was_ready)
+        return await asyncio.to_thread(select_excerpt, unit, entries, start)

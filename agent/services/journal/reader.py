@@ -20,9 +20,10 @@ from agent.log.journal_query import (
     journalctl_environment,
     unit_journal_command,
 )
+from agent.services.journal.invocations import ENTRY_FIELDS
 from agent.web.event_streams import MAX_EVENT_BYTES
 
-_FIELDS = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,UNIT,_COMM,_PID,_SYSTEMD_UNIT"
+_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
 
 
@@ -30,7 +31,7 @@ async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) ->
     """Return the last entries of units. Raises Unavailable, DependencyFailed."""
     command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
     entries = []
-    async with run_journalctl(command) as output:
+    async with run_journalctl(command, ENTRY_FIELDS) as output:
         while entry := await next_entry(output):
             entries.append(entry)
         if not entries:  # The unit may have no lines, or the agent no permission.
@@ -50,12 +51,14 @@ async def check_readable(*, user_units: bool) -> None:
 
 
 @asynccontextmanager
-async def run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.StreamReader]:
+async def run_journalctl(
+    command: Sequence[str], more_fields: Sequence[str] = ()
+) -> AsyncIterator[asyncio.StreamReader]:
     """Yield the output of journalctl, which the block reads to its end. Raises DependencyFailed."""
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
-            *("--quiet", "--output=json", f"--output-fields={_FIELDS}"),
+            *("--quiet", "--output=json", f"--output-fields={','.join((*_FIELDS, *more_fields))}"),
             env=journalctl_environment(),
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,

@@ -1,0 +1,79 @@
+"""Makes the daemons fail in a booted head, and records the journal: `make record-daemons`."""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+
+from tests.services.daemons.faults import CRASH, DAEMONS, FUNCTIONS, Daemon
+from tests.services.daemons.recording import DIRECTORY, format_failure
+from tests.support.heads import Head, Heads
+from tests.support.heads.head import wait_for
+from tests.support.heads.layers import CHECKOUT
+
+_UPTIME = 6.0
+"""Seconds for which a daemon runs before its crash."""
+_INSTALL = """
+printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d
+echo 'nameserver 127.0.0.1' > /etc/resolv.conf
+ip route flush exact 0/0
+DEBIAN_FRONTEND=noninteractive apt-get -qq --no-install-recommends install "$0"/*.deb
+"""
+_ONE_RUN = "[Unit]\nConditionCapability=\nStartLimitIntervalSec=0\n[Service]\nRestart=no\n"
+_RESTORE = """
+systemctl stop {unit} holder.socket holder.service; systemctl reset-failed
+umount --quiet full; rm -rf {paths}; tar -C / -xf /root/saved.tar
+"""
+
+
+def _hide_machine(text: str) -> str:
+    """Remove what daemons report about the kernel of the machine, and about their own build."""
+    return re.sub(r"(?m)(Kernel version: |running on Linux |built with ).*", r"\1...", text)
+
+
+def _record_fault(head: Head, daemon: Daemon, fault: str) -> str:
+    head.run("sh", "-ec", FUNCTIONS + daemon.faults[fault])
+    since = f"--since=@{time.time():.6f}"
+    head.systemctl("start", daemon.unit, check=False)
+    if fault == CRASH:
+        time.sleep(_UPTIME)
+        head.systemctl("kill", "--kill-whom=main", "--signal=SEGV", daemon.unit)
+    wait_for(lambda: head.show(daemon.unit, "ActiveState") == "failed", f"{daemon.unit} to fail: {fault}", 30)
+    head.run("journalctl", "--sync")
+    lines = head.run("journalctl", "--output=json", f"--unit={daemon.unit}", since).stdout.splitlines()
+    shown = head.systemctl("show", "--property=Result,ExecMainCode,ExecMainStatus", daemon.unit)
+    properties = dict(line.split("=") for line in shown.splitlines())
+    return _hide_machine(format_failure(fault, properties, lines))
+
+
+def _record_daemon(head: Head, daemon: Daemon) -> None:
+    head.write(f"/etc/systemd/system/{daemon.unit}.service.d/once.conf", _ONE_RUN)
+    head.run("sh", "-ec", f"{daemon.setup}\nsystemctl daemon-reload; tar -cf /root/saved.tar {daemon.paths}")
+    failures = []
+    for fault in daemon.faults:
+        failures.append(_record_fault(head, daemon, fault))
+        head.run("sh", "-c", _RESTORE.format(unit=daemon.unit, paths=daemon.paths))
+    (DIRECTORY / f"{daemon.unit}.txt").write_text("\n".join(failures))
+    print(f"{daemon.unit}: {len(failures)} failures", flush=True)
+
+
+def _install_daemons(heads: Heads) -> Head:
+    """Boot a head, and install the packages in it. No daemon is started."""
+    packages = (CHECKOUT / "build/daemons").resolve()
+    head = heads.boot(shared=[packages])
+    head.run("sh", "-ec", _INSTALL, str(packages), timeout=600)
+    return head
+
+
+def main(units: list[str]) -> None:
+    """Record some daemons, or all."""
+    with Heads(installed=False) as heads:
+        head = _install_daemons(heads)
+        for daemon in DAEMONS:
+            if daemon.unit in units or not units:
+                _record_daemon(head, daemon)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,181 @@
+"""Which lines of a failed service are quoted and shown: for real daemons, for each rule, and for any journal."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.services.journal import invocations as ids
+from agent.services.journal.evidence import MAX_LINE_LENGTH
+from agent.services.journal.excerpt import MAX_LINES, Excerpt, merge_excerpts, select_excerpt
+from agent.systemd.units import Unit
+from tests.services.daemons.faults import DAEMONS
+from tests.services.daemons.recording import parse_line, read_failures
+
+FAILURES = {(failure.daemon, failure.fault): failure for failure in read_failures()}
+MISQUOTED = {("slurmctld", "busy port"), ("ssh", "open permissions")}
+EXITED = Unit("x.service", active_state="failed", result="exit-code", invocation_id="1")
+STARTED = f"0 6 systemd:{ids.STARTED} Started"
+STOPPING = f"500 6 systemd:{ids.STOPPING} Stopping"
+FAILED = f"600 4 systemd:{ids.UNIT_FAILED} Failed with result"
+
+
+def run(*lines, invocation="1"):
+    return [parse_line(line, invocation) for line in lines]
+
+
+def printed(*texts, at=0):
+    return [f"{at} 6 stdout {text}" for text in texts]
+
+
+def exit_at(milliseconds):
+    return f"{milliseconds} 5 systemd:{ids.PROCESS_EXITED} Main process exited"
+
+
+def test_each_fault_is_recorded():
+    assert set(FAILURES) == {(daemon.unit, fault) for daemon in DAEMONS for fault in daemon.faults}
+
+
+@pytest.mark.parametrize("name", FAILURES, ids=" ".join)
+def test_the_cause_of_a_real_failure_is_shown_and_quoted(name):
+    failure = FAILURES[name]
+    excerpt = select_excerpt(failure.unit, failure.entries)
+    assert not failure.cause or failure.is_named_in(excerpt.lines), excerpt.lines
+    assert failure.is_named_in(excerpt.quotes) == (name not in MISQUOTED), excerpt.quotes
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["cannot chdir", ">a.conf line 3: typo", "errors found"],
+        [">dial failed", ">panic: no ID", "/src/main.go:3"],
+        ['  File "a.py", line 3, in main', "    raise KeyError(1)", ">KeyError: 1"],
+        ["version 4", ">no leases"],
+        ["Could not find my name", ">listen tcp :80: address already in use", "Unable to open logs"],
+        ["Could not find my name", ">start failed", ">see the error log"],
+        ["[warn] no cache: error: Permission denied", "level=info ready", '>{"level":"error","msg":"no quorum"}'],
+        ["error: no state: No such file or directory", "loading", ">fatal: bind: Address already in use"],
+        [">error: no state: No such file or directory", "loading", ">error: not a controller"],
+        ["serving http://head:80/", "INFO bye"],
+    ],
+)
+def test_the_marked_lines_are_quoted(lines):
+    entries = run(*printed(*(line.removeprefix(">") for line in lines)))
+    assert select_excerpt(EXITED, entries).quotes == tuple(line[1:] for line in lines if line[0] == ">")
+
+
+@pytest.mark.parametrize(
+    ("priority", "later", "is_quoted"),
+    [
+        (3, [exit_at(4000)], True),
+        (3, [exit_at(6000)], False),
+        (3, [exit_at(10), "90000 5 systemd Killing process 7"], True),
+        (3, [*printed(*"abcde", at=2000), exit_at(2000)], False),
+        (2, [*printed(*"abcde", at=9000), exit_at(9000)], True),
+        (2, [exit_at(61000)], False),
+        (3, [f"0 6 systemd:{ids.STARTING} Starting", exit_at(30000)], True),
+    ],
+)
+def test_an_error_that_the_program_survived_is_not_quoted(priority, later, is_quoted):
+    quotes = select_excerpt(EXITED, run(f"0 {priority} syslog no peer", *later)).quotes
+    assert ("no peer" in quotes) == is_quoted
+
+
+@pytest.mark.parametrize(
+    ("signal", "priority", "age", "is_quoted"),
+    [
+        ("SEGV", 3, 0, False),
+        ("SEGV", 2, 0, True),
+        ("SEGV", 2, 9000, False),
+        ("KILL", 2, 0, False),
+        ("ABRT", 3, 0, True),
+    ],
+)
+def test_a_signal_is_not_blamed_on_an_ordinary_error(signal, priority, age, is_quoted):
+    unit = replace(EXITED, result="signal", main_exit=f"signal {signal}")
+    assert bool(select_excerpt(unit, run(f"0 {priority} syslog no peer", exit_at(age))).quotes) == is_quoted
+
+
+@pytest.mark.parametrize(
+    ("earlier", "is_quoted"),
+    [
+        ([STARTED, "9 3 syslog [17] no plugin", STOPPING], False),
+        ([STARTED, "9 3 syslog [17] no plugin"], True),
+        ([STARTED, "9 3 syslog [17] no plugin", STOPPING, FAILED], True),
+        ([STARTED, "9000 3 syslog [17] no plugin", STOPPING], True),
+        ([STARTED, f"5 6 systemd:{ids.RELOADING} Reloading", "9 3 syslog [17] no plugin", STOPPING], True),
+    ],
+)
+def test_an_error_of_each_good_start_is_not_quoted(earlier, is_quoted):
+    entries = run(*earlier, invocation="0") + run(STARTED, "9 3 syslog [23] no plugin", exit_at(10))
+    assert bool(select_excerpt(EXITED, entries).quotes) == is_quoted
+
+
+def test_a_line_belongs_to_its_own_run_although_journald_reads_it_late():
+    entries = run(STARTED, "0 6 stdout? one", FAILED) + run(STARTED, *printed("next"), invocation="2")
+    entries += run(*printed("two"))
+    assert select_excerpt(EXITED, entries).lines == ("one", "two")
+    looping = Unit("x.service", active_state="active", restarts=3, invocation_id="2")
+    assert select_excerpt(looping, entries).lines == ("one", "two")
+    assert select_excerpt(EXITED, entries, since=1).lines == ()
+
+
+def test_the_error_is_kept_although_other_lines_follow_it():
+    error = "dhcpd.conf line 3: semicolon expected."
+    entries = run(*printed("version 4", error, *(f"advice {n}" for n in "abcdefgh")))
+    assert select_excerpt(EXITED, entries).lines == (error, "advice f", "advice g", "advice h")
+
+
+def test_last_lines_are_short_printable_and_not_those_of_systemd():
+    entries = run(*printed("\x1b[31mbad\x1b[0m \x1b]0;title\x07\u202e", "x" * 9999, "", "x" * 9999))
+    entries += run(f"0 2 journal:{ids.CORE_DUMPED} dumped core")
+    assert select_excerpt(EXITED, entries).lines == ("bad ?]0;title??", "x" * MAX_LINE_LENGTH)
+    assert select_excerpt(EXITED, run("0 6 systemd Failed to start x.")).lines == ()
+
+
+def test_the_warnings_of_systemd_are_kept_if_the_program_has_said_nothing_or_has_not_run():
+    warning = "Failed to load environment files: No such file or directory"
+    entries = run(*printed("shutting down"), STARTED, f"0 4 systemd {warning}")
+    assert select_excerpt(EXITED, entries[1:]) == Excerpt((warning,))
+    assert select_excerpt(EXITED, entries).lines == ("shutting down",)
+    assert select_excerpt(replace(EXITED, result="resources"), entries) == Excerpt((warning,), (warning,))
+
+
+@pytest.mark.parametrize("result", ["exit-code", "resources", "protocol"])
+def test_a_verdict_of_systemd_is_not_quoted_whatever_its_words(result):
+    entries = run("0 3 systemd:be02cf6855d2428ba40df7e9d022f03d Failed to start PID file cleaner.")
+    assert select_excerpt(replace(EXITED, result=result), entries).quotes == ()
+
+
+def test_the_lines_of_several_units_have_the_cause_of_each():
+    merged = merge_excerpts([Excerpt(tuple("abcdefgh"), ("h",)), Excerpt(tuple("xyz"), ("y",))])
+    assert "".join(merged) == "abcdefhy"
+
+
+_TEXTS = sorted({entry["MESSAGE"] for failure in FAILURES.values() for entry in failure.entries})
+_LINES = st.lists(
+    st.builds(
+        "{} {} {} {}".format,
+        st.integers(0, 9000),
+        st.integers(0, 7),
+        st.sampled_from(["stdout", "syslog", "stdout?", "systemd"]),
+        st.sampled_from(_TEXTS) | st.sampled_from(["PID file", "error:"]) | st.text(max_size=9),
+    ),
+    max_size=30,
+)
+
+
+@given(_LINES, _LINES, st.sampled_from(["exit-code", "signal", "timeout", "resources"]))
+def test_an_excerpt_is_small_and_independent_of_other_failed_runs(own, other, result):
+    unit = replace(EXITED, result=result)
+    entries = run(STARTED, *own)
+    excerpt = select_excerpt(unit, entries)
+    assert len(excerpt.lines) <= MAX_LINES
+    assert len(excerpt.quotes) <= 2
+    assert all(map(str.isprintable, excerpt.lines))
+    before = run(STARTED, *other, FAILED, invocation="0")
+    after = run(STARTED, *other, FAILED, invocation="2")
+    assert select_excerpt(unit, before + entries + after) == excerpt
