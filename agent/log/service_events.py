@@ -2,7 +2,7 @@
 
 from agent.log.sentence import Event
 
-_EXIT = "{unit:unit} {summary:text}<, {total_exits} times><: {quotes:quote}>"
+_EXIT = "{unit:unit} {summary:text}<, {same_exits} times| ({total_exits} exits in all)><: {quotes:quote}>"
 
 SERVICE_EVENTS = {
     "Crash loop ended": Event("d3c6b7160f12419590805f8208fb38d2", "{unit:unit} is {state}, after {total_exits:#exit}"),
@@ -29,6 +29,7 @@ SERVICE_EVENTS = {
     "Service state changed": Event(
         "4889142332744506bd032c0b39bf43be", "{unit:unit} is {service_state}<: {reason:text}>"
     ),
+    "Service stopped by another unit": Event("6c0f3b8e52d94a7f9e41d27ab5c8f013", "{unit:unit}, because {reason:text}"),
     "Service vanished": Event("3ebb0a6a975954fd97098d1dec504e28", "{unit:unit}"),
     "Services read": Event("9f6c09fe85455e518011e3f2938671f1", "{up} of {units} are up"),
     "Starting failed unit again": Event("bb46ee5b365053d4a2f4ef8de0f502a4", "{unit:unit}, {reason:text}"),

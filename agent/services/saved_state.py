@@ -15,6 +15,7 @@ from agent.base.persistent_state import PersistentState, Timestamp
 from agent.services.state.unit_status import ONE_SHOT
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import is_valid_service_name
+from agent.systemd.stop_causes import StopCause
 from agent.systemd.units import Unit
 
 log = structlog.get_logger()
@@ -31,6 +32,14 @@ class UnitFailure(Struct):
 
     since: int
     stopped: bool
+
+
+class PropagatedStop(Struct):
+    """A stop of a service because of another unit. `since` is `Unit.since` of the service."""
+
+    since: int
+    unit: str
+    cause: StopCause
 
 
 class InterruptedRequest(Struct):
@@ -51,6 +60,7 @@ class SavedState(Struct):
     """Units that an operator stopped without an error, with their `Unit.since`."""
     waiting: dict[str, int] = field(default_factory=dict)
     """Units that are down only because a required unit was down, with their `Unit.since`."""
+    propagated_stops: dict[str, PropagatedStop] = field(default_factory=dict)
     restarts: dict[str, list[Timestamp]] = field(default_factory=dict)
     paused: dict[str, Timestamp] = field(default_factory=dict)
     """The end of the pause of each unit, or of ALL_SERVICES."""

@@ -108,7 +108,15 @@ class Supervisor:
         self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health, self._incidents)
         self.events = self.states.events
         self._exit_log = ExitLog(
-            manager, self.last_lines, clock, loops.jobs, self._incidents, self.table, self.states, self.restarter
+            manager,
+            self.last_lines,
+            clock,
+            loops.jobs,
+            self._incidents,
+            self.table,
+            self.states,
+            self.restarter,
+            self._request_runner.is_busy,
         )
         self._table_json = b""
         self._table_json_revision = -1
@@ -264,6 +272,7 @@ class Supervisor:
     async def _run_once(self) -> None:
         if self.table.is_connected:
             try:
+                await self.restarter.propagated_stops.examine(lambda unit: self.states.assess(unit).should_run)
                 await self._permissions.read()
                 await self.restarter.run_once(self._units)
             finally:
@@ -322,6 +331,7 @@ class Supervisor:
                 self.table.on_silence(event)
                 self.states.refresh()
             case JobEnded(name, result):
+                self.restarter.propagated_stops.on_job_ended(event)
                 self._on_job_ended(name, result)
         self.events.on_event(event)  # Last, because the rows are made from what the other parts now know.
 

@@ -161,6 +161,11 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
     return (unit_name(path), fields) if fields else None
 
 
+def parse_job_new(_path: str, arguments: Any) -> tuple[int, str]:
+    """The id and the unit of a JobNew signal."""
+    return arguments.get_child_value(0).get_uint32(), arguments.get_child_value(2).get_string()
+
+
 def format_exit(code: int, status: int) -> str:
     """How a process ended, from the code and the status of waitid(2). Empty if it has not ended."""
     if not code:

@@ -79,8 +79,12 @@ class SystemdProxy:
 
     async def is_restarting(self, unit: str) -> bool:
         """Return whether systemd has a restart job for the unit."""
+        return unit in await self.find_jobs("restart")
+
+    async def find_jobs(self, job_type: str) -> set[str]:
+        """The units that have a job of this type."""
         (jobs,) = await self.call_manager("ListJobs")
-        return any(job[1] == unit and job[2] == "restart" for job in jobs)
+        return {job[1] for job in jobs if job[2] == job_type}
 
     async def list_units(self, selection: dbus_interface.UnitFilter) -> UnitListing:
         """All units of the selection that are loaded or installed."""

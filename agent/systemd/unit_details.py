@@ -71,11 +71,11 @@ _PROPERTIES = (
 async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     """Read the details of a unit. Raises BusError."""
     found, states = await _read_unit(systemd, unit)
-    requires = _related_units(found, *_REQUIREMENTS)
+    requires = related_units(found, *_REQUIREMENTS)
     starts, conflicts = await _start_effects(systemd, unit, found, states)
 
     def active(*relations: str) -> tuple[str, ...]:
-        return tuple(name for name in _related_units(found, *relations) if states.get(name) in _ACTIVE)
+        return tuple(name for name in related_units(found, *relations) if states.get(name) in _ACTIVE)
 
     return UnitDetails(
         exit_description=_describe_exit(found),
@@ -91,11 +91,11 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         also_stops=active(*_STOP_DEPENDENTS),
         stop_propagated_to=active("PropagatesStopTo"),
         also_reloads=active("PropagatesReloadTo"),
-        parts=_related_units(found, "ConsistsOf"),
-        wanted_by=_related_units(found, "WantedBy", "RequiredBy"),
+        parts=related_units(found, "ConsistsOf"),
+        wanted_by=related_units(found, "WantedBy", "RequiredBy"),
         missing_requirements=tuple(name for name in requires if states.get(name) in _NOT_UP_YET),
         requires=requires,
-        bound_by=_related_units(found, "BoundBy"),
+        bound_by=related_units(found, "BoundBy"),
         stop_when_unneeded=bool(found.get("StopWhenUnneeded", False)),
         start_attempted=bool(found.get("ConditionTimestampMonotonic", 0)),
         started_at=int(found.get("InactiveExitTimestamp", 0)),
@@ -128,7 +128,7 @@ def _find_links(directory: str, unit: str) -> frozenset[str]:
 async def _read_unit(systemd: SystemdProxy, unit: str) -> tuple[Properties, dict[str, str]]:
     """The properties of a unit, and the active states of all related units."""
     found = await systemd.properties(unit, _PROPERTIES)
-    return found, await systemd.active_states(_related_units(found, *_RELATIONS))
+    return found, await systemd.active_states(related_units(found, *_RELATIONS))
 
 
 async def _start_effects(
@@ -140,16 +140,17 @@ async def _start_effects(
     pending = [(unit, found, states)]
     while pending and len(started) < MAX_UNITS:
         name, found, states = pending.pop()
-        conflicts = _related_units(found, *_CONFLICTS)
+        conflicts = related_units(found, *_CONFLICTS)
         stopped |= dict.fromkeys(other for other in conflicts if states.get(other) in _ACTIVE and other != name)
-        for other in _related_units(found, *_START_DEPENDENCIES):
+        for other in related_units(found, *_START_DEPENDENCIES):
             if other != unit and other not in started and states.get(other) not in _ACTIVE:
                 started[other] = None
                 pending.append((other, *await _read_unit(systemd, other)))
     return tuple(started), tuple(stopped)
 
 
-def _related_units(properties: Properties, *relations: str) -> tuple[str, ...]:
+def related_units(properties: Properties, *relations: str) -> tuple[str, ...]:
+    """Return the units that these properties list, each once."""
     return tuple(dict.fromkeys(name for relation in relations for name in properties.get(relation, ())))
 
 

@@ -22,9 +22,11 @@ from agent.systemd.dbus_interface import (
 from agent.systemd.jobs import UNKNOWN_RESULT
 from agent.systemd.liveness import MAX_SILENCE
 from agent.systemd.proxy import SystemdProxy
+from agent.systemd.stop_causes import StopCause, read_stop_cause
 from agent.systemd.unit_tracker import UnitTracker
 from agent.systemd.units import (
     Enablement,
+    JobEnded,
     JobType,
     Unit,
     UnitDetails,
@@ -118,6 +120,12 @@ class SystemdUnitManager:
     async def read_details(self, unit: str) -> UnitDetails:
         """Read the details of a unit."""
         return await self._query(f"examine {unit}", lambda systemd: unit_details.read_details(systemd, unit))
+
+    async def read_stop_cause(self, job: JobEnded) -> tuple[str, StopCause] | None:
+        """Find the other unit that has caused a stop job, and how."""
+        return await self._query(
+            f"examine {job.unit}", lambda systemd: read_stop_cause(systemd, job.unit, job.earlier_jobs)
+        )
 
     async def read_units(self, names: Sequence[str]) -> dict[str, Unit]:
         """Read those of the units that are loaded, also of other types and outside the selection."""

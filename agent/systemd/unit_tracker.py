@@ -28,10 +28,11 @@ from agent.systemd.dbus_interface import (
     UnitFilter,
     apply_fields,
     keep_known_fields,
+    parse_job_new,
     parse_properties_changed,
     unit_name,
 )
-from agent.systemd.jobs import JobResults
+from agent.systemd.jobs import JobOrder, JobResults
 from agent.systemd.liveness import MAX_SILENCE, Liveness
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.triggers import is_trigger, read_triggers
@@ -77,6 +78,7 @@ class UnitTracker:
         """None while systemd is not on the bus, or silent."""
         self.connected = asyncio.Event()
         self.job_results = JobResults()
+        self._job_order = JobOrder()
         self.units: dict[str, Unit] = {}
         self._file_states: dict[str, str] = {}
         self._was_read = False
@@ -323,6 +325,7 @@ class UnitTracker:
         )
         on_manager_signal("UnitNew", decode_unit, self._on_loaded)
         on_manager_signal("UnitRemoved", decode_unit, self._on_unloaded)
+        on_manager_signal("JobNew", parse_job_new, self._job_order.on_queued)
         on_manager_signal("JobRemoved", decode_job, self._on_job_ended)
         on_manager_signal("UnitFilesChanged", lambda *_: True, self._request_full_read)
         on_manager_signal("Reloading", decode_first, self._on_reloading)
@@ -340,6 +343,7 @@ class UnitTracker:
     def _set_disconnected(self) -> None:
         self.systemd = None
         self.connected.clear()
+        self._job_order.clear()
         self._liveness.cancel()
 
     def _on_silence(self, silence: SystemdSilent) -> None:
@@ -376,14 +380,16 @@ class UnitTracker:
 
     def _on_job_ended(self, ended: tuple[str, str, str]) -> None:
         path, name, result = ended
+        job_id = int(path.rpartition("/")[2])
+        self._job_order.on_ended(job_id)
         unit = self.units.get(name)
         self._failed_requirements.discard(name)
         if result == "dependency" and not self._up_to_date.is_set():
             self._failed_requirements.add(name)
         # systemd also reports jobs that it did not run, such as try-restart of a failed unit.
-        elif unit is not None and unit.job_id == int(path.rpartition("/")[2]):
+        elif unit is not None and unit.job_id == job_id:
             # Only a stop can succeed and leave the unit failed.
             if result == "done" and unit.active_state == "failed":
                 self.apply_change(name, {"stop_requested": True})
-            self._on_event(JobEnded(name, result))
+            self._on_event(JobEnded(name, result, self._job_order.find_earlier(job_id)))
         self.job_results.set_result(path, result)

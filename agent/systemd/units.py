@@ -244,6 +244,8 @@ class JobEnded:
 
     unit: str
     result: str
+    earlier_jobs: tuple[str, ...] = ()
+    """The units with an earlier job that had not ended when systemd queued this one."""
 
 
 @dataclass(frozen=True, slots=True)

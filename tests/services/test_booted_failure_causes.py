@@ -189,3 +189,24 @@ def test_a_mount_that_has_failed_before_the_agent_started_is_named(units: UnitFi
     units.restart_agent()
     wait_logged(units, f"Required unit is down: {name} needs srv-gone.mount")
     units.wait_finding(name, "srv-gone.mount")
+
+
+def test_exits_of_different_kinds_are_not_counted_as_one_kind(units: UnitFiles) -> None:
+    units.head.write("/run/mixed", "sleep 1; exit 1")
+    name = units.run("clusterware-mixed", "ExecStart=/bin/sh /run/mixed", install="")
+    wait_logged(units, f"Service failed: {name}")
+    units.head.write("/run/mixed", "sleep 1; kill -SEGV $$")
+    units.head.systemctl("start", name)
+    wait_logged(units, f"Service failed: {name} exited with signal SEGV (2 exits in all)")
+    assert logged_field(units, name, "TOTAL_EXITS") == ["2"]
+
+
+def test_a_restart_by_hand_during_a_crash_loop_of_systemd_is_logged(units: UnitFiles) -> None:
+    units.head.write("/run/loops", "echo first fault; sleep 0.2; exit 1")
+    service = "ExecStart=/bin/sh /run/loops\nRestart=always\nRestartSec=2"
+    name = units.run("clusterware-loops", service, "StartLimitIntervalSec=0")
+    wait_logged(units, f"Service failed: {name}", "3 times")
+    for attempt in ("second", "third"):
+        units.head.write("/run/loops", f"echo {attempt} fault; sleep 0.2; exit 1")
+        units.head.systemctl("restart", name)
+        wait_logged(units, f"Service failed: {name}", f'"{attempt} fault"')

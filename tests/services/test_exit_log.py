@@ -12,7 +12,7 @@ import pytest
 
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.services.restart.incidents import Incident
+from agent.services.restart.incidents import Incident, Starter
 from agent.services.state.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -130,6 +130,45 @@ def test_the_summaries_of_a_crash_loop_become_rare_until_its_cause_changes() -> 
             incident.record_line(now)
             logged.append(now)
     assert logged == [0, 1, 2, 62, 182, 422, 902, 1862, 3782, 7382, 10982, 11500]
+
+
+def fail_runs(incident: Incident, starter: Starter, times: range) -> list[int]:
+    """Let a run fail at each of the times. Return those at which a line is logged."""
+    logged = []
+    for now in times:
+        incident.record_start(starter)
+        incident.record_exit(Unit(STEADY, result="exit-code"), now)
+        if incident.is_line_due(now):
+            incident.record_line(now)
+            logged.append(now)
+    return logged
+
+
+@pytest.mark.parametrize("starter", [Starter.EXTERNAL, Starter.REQUEST])
+def test_a_long_crash_loop_does_not_delay_the_line_about_a_restart_by_hand(starter: Starter) -> None:
+    incident = Incident(0)
+    fail_runs(incident, Starter.RESTART_POLICY, range(0, 90000, 30))
+    assert len(fail_runs(incident, starter, range(90000, 90010))) == 10
+    assert not fail_runs(incident, Starter.RESTART_POLICY, range(90010, 90100))
+    incident.record_start(starter)
+    incident.record_line(90100)  # A summary of the earlier exits.
+    incident.record_exit(Unit(STEADY, result="exit-code"), 90101)
+    assert incident.is_line_due(90101)
+
+
+def test_the_failures_of_a_timer_become_rare_and_hide_no_request() -> None:
+    incident = Incident(0)
+    assert len(fail_runs(incident, Starter.EXTERNAL, range(0, 3600, 5))) < 25
+    assert fail_runs(incident, Starter.REQUEST, range(3600, 3602)) == [3600, 3601]
+
+
+@pytest.mark.parametrize(("first_end", "same_exits"), [(FakeSystemd.kill, 2), (FakeSystemd.exit, None)])
+async def test_only_exits_of_one_kind_are_counted_as_repeats(setting, first_end, same_exits):
+    for end in (first_end, FakeSystemd.kill):
+        await setting.start(STEADY)
+        end(setting.systemd, STEADY)
+    await wait_for(lambda: 2 in [line["total_exits"] for line in setting.logged("Service failed")])
+    assert setting.logged("Service failed")[-1]["same_exits"] == same_exits
 
 
 def test_a_slow_crash_loop_does_not_end_with_each_run() -> None:

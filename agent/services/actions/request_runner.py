@@ -77,6 +77,10 @@ class RequestRunner:
         """Return the lock of a unit. It exists only while somebody holds it or waits for it."""
         return self._locks.setdefault(unit, asyncio.Lock())
 
+    def is_busy(self, unit: str) -> bool:
+        """Return whether a request or a restart acts on a unit."""
+        return self.lock(unit).locked()
+
     async def run(self, actions: Sequence[ServiceAction], units: Sequence[str]) -> dict[str, list[ActionResult]]:
         """Run the actions one after the other, on all units in parallel. Raises Unavailable if the agent stops."""
         results: asyncio.Future[Any] = asyncio.get_running_loop().create_future()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,7 +18,7 @@ from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
 from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import START_SLACK, LastLines
-from agent.services.restart.incidents import Incident, Incidents
+from agent.services.restart.incidents import Incident, Incidents, Starter
 from agent.services.restart.restarter import Restarter
 from agent.services.state.advice import advise_reading, advise_restart_always
 from agent.services.state.failure_cause import NOT_STARTED, describe_cause, summarize_cause
@@ -43,6 +44,8 @@ class _Run:
 
     start: float | None
     """None if it had failed before the agent saw it."""
+    restarts: int
+    """`Unit.restarts` at its start."""
     has_successor: bool = False
     is_stop_requested: bool = False
     reload_job: int = 0
@@ -93,7 +96,10 @@ class ExitLog:
         table: UnitTable,
         states: StateTracker,
         restarter: Restarter,
+        is_busy: Callable[[str], bool],
     ) -> None:
+        """`is_busy` returns whether the agent runs an action on a unit."""
+        self._is_busy = is_busy
         self._manager = manager
         self._last_lines = last_lines
         self._clock = clock
@@ -110,7 +116,7 @@ class ExitLog:
         """Note the start or the end of a run. The listener to systemd calls this, so it does no I/O."""
         if old is None:
             start = None if has_failed_result(unit) else _start_of(unit)
-            self._runs[unit.name] = _Run(start)
+            self._runs[unit.name] = _Run(start, unit.restarts)
         run = self._runs[unit.name]
         incident = self._incidents.get(unit.name)
         if old is not None:
@@ -125,9 +131,17 @@ class ExitLog:
             self._record_exit(unit, run)
         elif old is not None and is_between_runs(old) and not is_between_runs(unit):
             run.has_successor = True  # An exit that waits shares this object.
-            self._runs[unit.name] = _Run(_start_of(unit))
+            self._runs[unit.name] = _Run(_start_of(unit), unit.restarts)
             if incident:
-                incident.record_start(is_automatic=unit.restarts > 0 or self._restarter.is_restarting(unit.name))
+                incident.record_start(self._find_starter(unit, run))
+
+    def _find_starter(self, unit: Unit, previous: _Run) -> Starter:
+        if self._restarter.is_restarting(unit.name):
+            return Starter.RESTART_POLICY
+        if self._is_busy(unit.name):
+            return Starter.REQUEST
+        # A start by hand resets systemd's counter, or leaves it as it is.
+        return Starter.EXTERNAL if unit.restarts in (0, previous.restarts) else Starter.RESTART_POLICY
 
     def _record_exit(self, unit: Unit, run: _Run) -> None:
         run.has_failed = has_failed_result(unit)
@@ -197,15 +211,18 @@ class ExitLog:
             if incident := self._incidents.get(name):
                 incident.record_line(self._clock.monotonic())
         total = incident.exits if incident and not ended.is_requested else 1
+        has_one_cause = incident is not None and incident.has_one_cause
         if ended is not first:
             cause = await self._read_cause(ended)
-        self._log(ended, cause, total)
+        self._log(ended, cause, total, has_one_cause=has_one_cause)
 
-    def _log(self, ended: _Exit, cause: _Cause, total: int) -> None:
+    def _log(self, ended: _Exit, cause: _Cause, total: int, *, has_one_cause: bool) -> None:
         unit = ended.unit
         run = ended.run
         when = " during a reload" if run.ended_in_reload else ""
         quotes = [line.removeprefix(f"{unit.name}: ") for line in cause.excerpt.quotes if has_failed_result(unit)]
+        # Of the earlier runs, only the exit of the main process is known.
+        are_alike = has_one_cause and cause.exit_description == unit.main_exit and not run.ended_in_reload
         fields = {
             "unit": unit.name,
             "reason": describe_cause(unit, cause.exit_description) + when,
@@ -215,6 +232,7 @@ class ExitLog:
             "journal": cause.excerpt.lines or None,
             "exits": ended.count if ended.count > 1 else None,
             "total_exits": total if total > 1 else None,
+            "same_exits": total if total > 1 and are_alike else None,
         }
         if ended.is_requested:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)

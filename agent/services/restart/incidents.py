@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
+
 from agent.base.outage import Outage
 from agent.services.restart.crash_loops import CRASH_LOOP_RESTARTS, CRASH_LOOP_WINDOW
 from agent.services.state.unit_status import has_failed_result
@@ -10,12 +12,23 @@ from agent.systemd.units import Unit
 _FIRST_INTERVAL = 60.0
 _MAX_INTERVAL = 3600.0
 """Seconds between two summaries of a crash loop. The interval doubles with each."""
-_MANUAL_INTERVAL = 1.0
-"""The first interval after a start that was no automatic restart. An operator may be waiting for the result."""
+_PROMPT_STARTS = 20
+"""So many external starts of an incident are logged at once. More are likely those of a timer, a socket or a script."""
 _MIN_UPTIME = 10.0
 _MAX_UPTIME = 120.0
 """The limits of the uptime that ends an incident, in seconds."""
 _MAX_TOPICS = 20
+
+
+class Starter(Enum):
+    """Who has started a run."""
+
+    RESTART_POLICY = auto()
+    """That of systemd or of the agent."""
+    REQUEST = auto()
+    """A caller of the agent's API."""
+    EXTERNAL = auto()
+    """systemd does not tell an operator's `systemctl` from other starts."""
 
 
 class Incident:
@@ -25,19 +38,23 @@ class Incident:
         self.exits = 0
         self.is_crash_loop = False
         self.has_unlogged_exit = False
+        self.has_one_cause = True
         self.outage = Outage(now, _MAX_TOPICS)
         self._causes = Outage(now)
-        self._has_news = False
-        self._was_started_manually = False
+        self._first_cause = ""
+        self._starter = Starter.RESTART_POLICY
+        self._external_starts = 0
+        self._max_delay = _MAX_INTERVAL
+        """How long after the last line the unlogged exits are due, if the back-off is longer."""
         self._backoff = 0
         self._logged_at = now
         self._exited_at = now
         self._up_since: float | None = None
         self._longest_uptime = 0.0
 
-    def record_start(self, *, is_automatic: bool) -> None:
+    def record_start(self, starter: Starter) -> None:
         """Record the start of a run."""
-        self._was_started_manually |= not is_automatic
+        self._starter = starter
 
     def record_up(self, now: float) -> None:
         """Record that the service has become active."""
@@ -45,8 +62,14 @@ class Incident:
 
     def record_exit(self, unit: Unit, now: float) -> None:
         """Record an exit that nobody has requested."""
-        is_new_cause = self._causes.should_log(f"{unit.result} {unit.main_exit}")
-        self._has_news |= is_new_cause or not self.is_crash_loop
+        cause = f"{unit.result} {unit.main_exit}"
+        self._first_cause = self._first_cause or cause
+        self.has_one_cause &= cause == self._first_cause
+        if self._starter is Starter.EXTERNAL:
+            self._external_starts += 1
+            self._max_delay = min(self._max_delay, _delay_after(self._external_starts))
+        if self._causes.should_log(cause) or not self.is_crash_loop or self._starter is Starter.REQUEST:
+            self._max_delay = 0.0
         self.has_unlogged_exit = True
         self.exits += 1
         # A daemon that is started on demand may exit whenever it is idle.
@@ -59,16 +82,14 @@ class Incident:
     def record_line(self, now: float) -> None:
         """Record that the exits so far are logged."""
         self.has_unlogged_exit = False
-        self._has_news = False
-        self._was_started_manually = False
+        self._max_delay = _MAX_INTERVAL
         self._logged_at = now
         if self.is_crash_loop:
             self._backoff = min(2 * self._backoff or 1, int(_MAX_INTERVAL))
 
     def is_line_due(self, now: float) -> bool:
         """Return whether to log the latest exit now."""
-        first = _MANUAL_INTERVAL if self._was_started_manually else _FIRST_INTERVAL
-        return self._has_news or now - self._logged_at >= min(first * self._backoff, _MAX_INTERVAL)
+        return now - self._logged_at >= min(_FIRST_INTERVAL * self._backoff, self._max_delay)
 
     def is_over(self, unit: Unit, now: float, *, will_restart: bool) -> bool:
         """Return whether the service stays up or down. `will_restart` is the plan of the agent."""
@@ -83,6 +104,12 @@ class Incident:
 
     def _uptime(self, now: float) -> float:
         return 0.0 if self._up_since is None else now - self._up_since
+
+
+def _delay_after(external_starts: int) -> float:
+    """Return the seconds between two lines about external starts. Automatic restarts do not lengthen them."""
+    excess = external_starts - _PROMPT_STARTS
+    return 2.0 ** min(excess, 16) if excess > 0 else 0.0
 
 
 class Incidents:

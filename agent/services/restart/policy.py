@@ -68,6 +68,8 @@ class RestartContext:
     """Units that an operator stopped and that a start of this service would start too."""
     cause: str = ""
     """Why a service is restarted that has not failed, such as a failed health check. It replaces condition 2."""
+    stop_reason: Text = ""
+    """Names the unit because of which systemd stopped the service, if there is one."""
 
 
 def decide_restart(unit: Unit, context: RestartContext, settings: ServicesConfig, now: float) -> RestartDecision:
@@ -96,7 +98,7 @@ def _no_restart_reason(unit: Unit, context: RestartContext, settings: ServicesCo
     if reason := _unsupervised_reason(unit):
         return reason
     if not context.cause and (reason := _not_failed_reason(unit)):
-        return reason
+        return context.stop_reason or reason
     # Condition 3. With a `cause`, the exit status is not the reason for the restart.
     if context.details.restart_prevented and not context.cause:
         return "its RestartPreventExitStatus= names " + context.details.exit_description

@@ -19,6 +19,7 @@ from agent.services.restart.dependency_failures import DependencyFailures
 from agent.services.restart.incidents import Incidents
 from agent.services.restart.pauses import RestartPauses
 from agent.services.restart.policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
+from agent.services.restart.propagated_stops import PropagatedStops
 from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_start
 from agent.services.state.facts import Permission, ServiceFacts
@@ -78,6 +79,7 @@ class Restarter:
         self._wake_timer: asyncio.TimerHandle | None = None
         self.pauses = RestartPauses(live, clock, saved)
         self.dependency_failures = DependencyFailures(manager, saved)
+        self.propagated_stops = PropagatedStops(manager, saved, find)
         self.decisions: dict[str, RestartDecision] = {}
         """The last decision about each unit that is down."""
         self.restart_counts: dict[str, RestartCount] = {}
@@ -106,6 +108,7 @@ class Restarter:
             awaits_requirement = unit.active_state == "inactive" and unit.name in self._saved.state.waiting
             if not awaits_requirement:
                 self.decisions.pop(unit.name, None)
+        self.propagated_stops.on_change(old, unit)
         affects_dependents = self.dependency_failures.on_change(old, unit)
         if affects_dependents or unit.active_state == "failed":
             self.wake_within(DECISION_DELAY)
@@ -140,6 +143,7 @@ class Restarter:
         """Forget a unit that does not exist any more."""
         for by_unit in (self.restart_counts, self.decisions, self._down_since, self._restart_times):
             by_unit.pop(name, None)
+        self.propagated_stops.forget(name)
         self._awaiting_job.discard(name)
 
     def is_restarting(self, name: str) -> bool:
@@ -192,6 +196,7 @@ class Restarter:
             pause_reason=self.pauses.reason(unit.name),
             stopped_units=await self._find_stopped(details.also_starts),
             cause=cause,
+            stop_reason=self.propagated_stops.reason(unit),
         )
         return decide_restart(unit, context, self._live.config.services, now)
 

@@ -51,6 +51,8 @@ class ServiceFacts(Struct, frozen=True):
     permission: Permission = Permission.GRANTED
     no_restart_reason: Text = ""
     """Why the agent does not restart the service, or not yet."""
+    stop_reason: Text = ""
+    """Names the unit because of which systemd stopped the service, if there is one."""
     will_restart: bool = False
     """The agent restarts the service after a delay."""
     reached_limit: bool = False

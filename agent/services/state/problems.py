@@ -129,10 +129,10 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
     if unit.result != "success":
         systemd_state += f", {unit.result}"
     if should_run and facts.pause_reason:
-        detail = Message("it is down ({}): {}", systemd_state, facts.pause_reason)
+        detail = Message("it is down ({}): {}", systemd_state, _add_stop_reason(facts, facts.pause_reason))
         return Problem("restarts-paused", Level.WARNING, detail, advise_start(facts))
     if should_run:
-        outlook = _describe_restart_outlook(facts)
+        outlook = _add_stop_reason(facts, _describe_restart_outlook(facts))
         suffix = Message(": {}", outlook) if outlook else ""
         detail = Message("it is enabled and down ({}){}", systemd_state, suffix)
         return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
@@ -144,6 +144,12 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
     if unit.load_state not in ("loaded", "masked", "not-found"):
         return Problem("unit-not-loadable", Level.WARNING, describe_load_fault(unit), advise_repair(unit))
     return None
+
+
+def _add_stop_reason(facts: ServiceFacts, outlook: Text) -> Text:
+    if not facts.stop_reason or outlook == facts.stop_reason:
+        return outlook
+    return Message.join("; ", filter(None, (facts.stop_reason, outlook)))
 
 
 def _describe_restart_outlook(facts: ServiceFacts) -> Text:

@@ -89,6 +89,7 @@ class StateTracker:
             health=self._health(unit),
             permission=self._permissions.of(unit),
             no_restart_reason=no_restart_reason,
+            stop_reason=restarter.propagated_stops.reason(unit),
             will_restart=restarter.next_restart(unit.name) is not None,
             reached_limit=restarter.reached_limit(unit.name),
             # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.
