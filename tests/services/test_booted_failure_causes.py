@@ -210,3 +210,13 @@ def test_a_restart_by_hand_during_a_crash_loop_of_systemd_is_logged(units: UnitF
         units.head.write("/run/loops", f"echo {attempt} fault; sleep 0.2; exit 1")
         units.head.systemctl("restart", name)
         wait_logged(units, f"Service failed: {name}", f'"{attempt} fault"')
+
+
+def test_a_syslog_message_whose_process_is_gone_before_journald_reads_it_is_quoted(units: UnitFiles) -> None:
+    journald = units.pid("systemd-journald")
+    script = f"sleep 1; kill -STOP {journald}; logger -p crit -t clusterware-brief no leases; kill -CONT {journald}"
+    units.head.write("/run/brief", f"{script}; exit 1")
+    name = units.run("clusterware-brief", "ExecStart=/bin/sh /run/brief", install="")
+    wait_logged(units, f"Service failed: {name}")
+    assert "no leases" not in units.head.journal(name)
+    assert logged_field(units, name, "QUOTES") == ["no leases"]

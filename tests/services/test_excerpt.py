@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from agent.services.journal import invocations as ids
 from agent.services.journal.evidence import MAX_LINE_LENGTH
 from agent.services.journal.excerpt import MAX_LINES, Excerpt, merge_excerpts, select_excerpt
+from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.systemd.units import Unit
 from tests.services.daemons.faults import DAEMONS
 from tests.services.daemons.recording import parse_line, read_failures
@@ -53,6 +54,8 @@ def test_the_cause_of_a_real_failure_is_shown_and_quoted(name):
         ["cannot chdir", ">a.conf line 3: typo", "errors found"],
         [">dial failed", ">panic: no ID", "/src/main.go:3"],
         ['  File "a.py", line 3, in main', "    raise KeyError(1)", ">KeyError: 1"],
+        [">error: no peer", "bye"],
+        ["no peer", ">fatal: no peer"],
         ["version 4", ">no leases"],
         ["Could not find my name", ">listen tcp :80: address already in use", "Unable to open logs"],
         ["Could not find my name", ">start failed", ">see the error log"],
@@ -150,6 +153,14 @@ def test_a_verdict_of_systemd_is_not_quoted_whatever_its_words(result):
     assert select_excerpt(replace(EXITED, result=result), entries).quotes == ()
 
 
+@pytest.mark.parametrize(
+    ("result", "quotes"), [("watchdog", ()), ("oom-kill", ()), ("timeout", ("no peer", "Can't open PID file"))]
+)
+def test_the_quotes_if_systemd_or_the_kernel_has_ended_the_program(result, quotes):
+    entries = run("0 3 syslog no peer", "0 6 systemd Can't open PID file")
+    assert select_excerpt(replace(EXITED, result=result), entries).quotes == quotes
+
+
 def test_the_lines_of_several_units_have_the_cause_of_each():
     merged = merge_excerpts([Excerpt(tuple("abcdefgh"), ("h",)), Excerpt(tuple("xyz"), ("y",))])
     assert "".join(merged) == "abcdefhy"
@@ -179,3 +190,17 @@ def test_an_excerpt_is_small_and_independent_of_other_failed_runs(own, other, re
     before = run(STARTED, *other, FAILED, invocation="0")
     after = run(STARTED, *other, FAILED, invocation="2")
     assert select_excerpt(unit, before + entries + after) == excerpt
+
+
+def test_a_syslog_message_without_a_unit_counts_only_during_the_run():
+    entries = run(f"100 6 systemd:{ids.STARTING} Starting", FAILED)
+    matched = run("50 2 syslog? early", "700 2 syslog? own", "2000 2 syslog? late")
+    matched.append(parse_line("200 2 syslog? foreign") | {"_SYSTEMD_UNIT": "libvirtd.service"})
+    assert select_excerpt(EXITED, add_unassigned(entries, ids.Invocation(entries), matched)).lines == ("own",)
+
+
+def test_only_root_can_add_a_message_under_a_name_of_the_unit():
+    entries = [{"SYSLOG_IDENTIFIER": name, "MESSAGE": "Starting X server: in.xd"} for name in ("xd", "x\0")]
+    entries.append({"SYSLOG_IDENTIFIER": "systemd", "_PID": "1"})
+    names = [f"SYSLOG_IDENTIFIER={name}" for name in ("x", "xd", "in.xd")]
+    assert match_unassigned("x.service", entries) == ["_TRANSPORT=syslog", "_UID=0", *names]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
@@ -12,7 +13,7 @@ from agent.base.errors import TimedOut
 from agent.services.restart.propagated_stops import PropagatedStops
 from agent.services.saved_state import SavedStateFile
 from agent.systemd.jobs import JobOrder
-from agent.systemd.stop_causes import RelatedUnit, StopCause, judge_stop
+from agent.systemd.stop_causes import RelatedUnit, StopCause, judge_stop, read_stop_cause
 from agent.systemd.units import JobEnded, Unit
 
 SERVICE = RelatedUnit("web", ("db", "disk"), ("disk",), ("rival",), started_at=10, left_active_at=20)
@@ -39,6 +40,14 @@ DOWN = Unit("web.service", since=2)
 )
 def test_the_cause_of_a_stop(other, had_earlier_job, cause):
     assert judge_stop(SERVICE, other, had_earlier_job=had_earlier_job) is cause
+
+
+@pytest.mark.parametrize("is_shutting_down", [False, True])
+async def test_a_shutdown_blames_no_unit(is_shutting_down):
+    systemd = AsyncMock()
+    systemd.properties.return_value = {"Conflicts": ["shutdown.target"]}
+    systemd.is_shutting_down.return_value = is_shutting_down
+    assert (await read_stop_cause(systemd, "web", ["shutdown.target"]) is None) == is_shutting_down
 
 
 @given(st.permutations([*range(5)] * 2))

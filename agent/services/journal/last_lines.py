@@ -9,8 +9,9 @@ from typing import NamedTuple
 
 from agent.base.errors import AgentError
 from agent.services.journal.excerpt import Excerpt, merge_excerpts, select_excerpt
-from agent.services.journal.invocations import select_invocation
-from agent.services.journal.reader import read_entries
+from agent.services.journal.invocations import Entry, select_invocation
+from agent.services.journal.reader import read_entries, read_matching
+from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
 from agent.services.state.unit_status import awaits_auto_restart
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -110,14 +111,22 @@ class LastLines:
             start -= CRASH_LOOP_WINDOW
         return start
 
+    async def _read_entries(self, unit: Unit, start: float) -> Sequence[Entry]:
+        entries = await read_entries([unit.name], _READ_LINES, user_units=self._user_units)
+        run = select_invocation(unit, entries, start)
+        has_syslog = any(entry.get("_TRANSPORT") == "syslog" for entry in run.output)
+        if has_syslog or not run.entries or unit.result != "exit-code" or self._user_units:
+            return entries
+        return add_unassigned(entries, run, await read_matching(match_unassigned(unit.name, entries), _READ_LINES))
+
     async def _read(self, unit: Unit, start: float, delays: Sequence[float]) -> Excerpt:
         """Read after each of the delays, until there are lines of the program."""
-        entries: list[dict[str, str]] = []
+        entries: Sequence[Entry] = ()
         for delay in delays:
             await asyncio.sleep(delay)
             try:
                 async with asyncio.timeout(_READ_TIMEOUT), self._slots:
-                    entries = await read_entries([unit.name], _READ_LINES, user_units=self._user_units)
+                    entries = await self._read_entries(unit, start)
             except AgentError as err:
                 return Excerpt((f"(its journal cannot be read: {err.reason})",))
             except TimeoutError:

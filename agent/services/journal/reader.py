@@ -30,12 +30,26 @@ _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
 async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) -> list[dict[str, str]]:
     """Return the last entries of units. Raises Unavailable, DependencyFailed."""
     command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
+    try:
+        entries = await _read_all(command)
+    except DependencyFailed:
+        await check_readable(user_units=user_units)
+        raise
+    if not entries:  # The unit may have no lines, or the agent no permission.
+        await check_readable(user_units=user_units)
+    return entries
+
+
+async def read_matching(matches: Sequence[str], lines: int) -> list[dict[str, str]]:
+    """Return the last entries with certain fields. Raises DependencyFailed."""
+    return await _read_all(["journalctl", f"--lines={lines}", *matches])
+
+
+async def _read_all(command: Sequence[str]) -> list[dict[str, str]]:
     entries = []
     async with run_journalctl(command, ENTRY_FIELDS) as output:
         while entry := await next_entry(output):
             entries.append(entry)
-        if not entries:  # The unit may have no lines, or the agent no permission.
-            await check_readable(user_units=user_units)
     return entries
 
 

@@ -6,6 +6,9 @@ import re
 import sys
 import time
 
+from agent.services.journal.invocations import Entry, Invocation
+from agent.services.journal.reader import parse_entry
+from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from tests.services.daemons.faults import CRASH, DAEMONS, FUNCTIONS, Daemon
 from tests.services.daemons.recording import DIRECTORY, format_failure
 from tests.support.heads import Head, Heads
@@ -32,6 +35,11 @@ def _hide_machine(text: str) -> str:
     return re.sub(r"(?m)(Kernel version: |running on Linux |built with ).*", r"\1...", text)
 
 
+def _read_journal(head: Head, *options: str) -> list[Entry]:
+    lines = head.run("journalctl", "--quiet", "--output=json", *options).stdout.splitlines()
+    return [parse_entry(line.encode()) for line in lines]
+
+
 def _record_fault(head: Head, daemon: Daemon, fault: str) -> str:
     head.run("sh", "-ec", FUNCTIONS + daemon.faults[fault])
     since = f"--since=@{time.time():.6f}"
@@ -41,10 +49,12 @@ def _record_fault(head: Head, daemon: Daemon, fault: str) -> str:
         head.systemctl("kill", "--kill-whom=main", "--signal=SEGV", daemon.unit)
     wait_for(lambda: head.show(daemon.unit, "ActiveState") == "failed", f"{daemon.unit} to fail: {fault}", 30)
     head.run("journalctl", "--sync")
-    lines = head.run("journalctl", "--output=json", f"--unit={daemon.unit}", since).stdout.splitlines()
+    entries = _read_journal(head, since, f"--unit={daemon.unit}")
+    names = match_unassigned(daemon.unit, _read_journal(head, f"--unit={daemon.unit}"))
+    entries = add_unassigned(entries, Invocation(entries), _read_journal(head, since, *names))
     shown = head.systemctl("show", "--property=Result,ExecMainCode,ExecMainStatus", daemon.unit)
     properties = dict(line.split("=") for line in shown.splitlines())
-    return _hide_machine(format_failure(fault, properties, lines))
+    return _hide_machine(format_failure(fault, properties, entries))
 
 
 def _record_daemon(head: Head, daemon: Daemon) -> None:

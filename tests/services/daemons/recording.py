@@ -13,7 +13,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.services.journal.reader import parse_entry
 from agent.systemd.dbus_interface import format_exit
 from agent.systemd.units import Unit
 
@@ -37,9 +36,8 @@ class Failure:
         return any(re.search(self.cause, line) for line in lines) if self.cause else not lines
 
 
-def format_failure(fault: str, properties: Mapping[str, str], journal: Sequence[str]) -> str:
-    """Return the text of a failure. `journal` is the output of `journalctl --output=json`."""
-    entries = [parse_entry(line.encode()) for line in journal]
+def format_failure(fault: str, properties: Mapping[str, str], entries: Sequence[Mapping[str, str]]) -> str:
+    """Return the text of a failure."""
     main_exit = format_exit(int(properties["ExecMainCode"]), int(properties["ExecMainStatus"]))
     lines = [f"== {fault} | {properties['Result']} | {main_exit}"]
     for entry in entries:
