@@ -8,7 +8,7 @@ from agent.log.change_sentences import word_change
 from agent.log.sentence import Event
 from agent.log.service_events import SERVICE_EVENTS
 
-_FINDING = "{subject:text}: {detail:text}<: {last_lines:text}> [{finding}]<{ignored:if}, ignored>"
+_FINDING = "{subject:text}: {detail:text} [{finding}]<{ignored:if}, ignored>"
 _REQUEST = (
     "<{dry_run:if}dry run of >{method} {path}< ({name})| ({unit:unit})>"
     " from <{subject} at {peer}|{caller}>< to {forwarded_to}>"

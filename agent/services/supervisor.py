@@ -236,8 +236,10 @@ class Supervisor:
         Raises InvalidValue for an unknown service, and Unavailable if the pause cannot be saved.
         """
         units = await self.table.find_units(names) if names else [ALL_SERVICES]
+        before = self.paused_until
         await self.restarter.pauses.pause_units(units, seconds)
-        log.info("Restarts paused" if seconds else "Restarts resumed", unit=units, seconds=seconds)
+        if self.paused_until != before:
+            log.info("Restarts paused" if seconds else "Restarts resumed", unit=units, seconds=seconds)
         self.states.refresh()
         self.restarter.wake.set()
         if seconds:

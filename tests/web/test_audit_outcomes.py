@@ -30,7 +30,11 @@ async def audit(head, request, body=None, **options):
     with log_lines() as lines:
         status, answer = await head.ask(*request.split(), body, **options)
     assert status < 300, answer
-    return [dict(build_fields(line["event"], "info", line, "test")) for line in lines if "audit" in line]
+    return [
+        dict(build_fields(line["event"], "info", line, "test"))
+        for line in lines
+        if "audit" in line or line["event"] == "Restarts resumed"
+    ]
 
 
 async def check_changes_nothing(head, request, body=None):
