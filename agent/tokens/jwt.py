@@ -11,6 +11,7 @@ from typing import Any
 import jwt
 from jwt.types import Options
 
+from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unauthorized
@@ -74,7 +75,10 @@ def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
             token, public.key, algorithms=[public.algorithm], options={**_NO_VERIFICATION, "verify_signature": True}
         )
     except _JWT_ERRORS as err:
-        raise Unauthorized("the token's signature is not that of the head that it names") from err
+        raise Unauthorized(
+            "the token's signature is not that of the head that it names. That head may have a new SSH host key, or "
+            "the token was not copied whole"
+        ) from err
     if "crit" in header or "b64" in header:
         raise Unauthorized("the token has a header that no head writes (crit, b64)")
     return read_claims(payload, cluster)
@@ -116,7 +120,10 @@ class JwtMaker:
 def _check_own_key(signing: SigningKey, members: ClusterMembers) -> None:
     """Raise Conflict if the key is not the one in this head's record. All heads would refuse its tokens."""
     record = members.heads.get(members.self_uid)
-    if record is None or record.ssh_public.split()[:2] != signing.ssh_public.split()[:2]:
+    if record is None:
+        reason = Message("this head is not among the heads of its cluster. To see why: {}", ctl("status"))
+        raise Conflict(reason, code="ssh-key")
+    if record.ssh_public.split()[:2] != signing.ssh_public.split()[:2]:
         raise Conflict(
             "this head's SSH key is not the ssh_public of its record, so no head would accept the token. If the host "
             "key was changed, restart the agent. Otherwise correct the record",

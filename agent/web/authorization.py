@@ -31,7 +31,7 @@ from agent.tls.peer_certificate import PeerCertificate
 from agent.web.listener import peer_uid
 from agent.web.request_context import Caller
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import VerifyToken, check_permission
+from agent.web.token_claims import VerifyToken, advise_new_token, check_permission
 
 log = structlog.get_logger()
 
@@ -148,7 +148,11 @@ class Authorizer:
                 )
 
     def _authorize_token(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
-        claims = self._verify_token(_bearer_token(credentials, route), self._members(), self._clock.now())
+        token = _bearer_token(credentials, route)
+        try:
+            claims = self._verify_token(token, self._members(), self._clock.now())
+        except Unauthorized as err:
+            raise advise_new_token(err, route.permission) from err
         check_permission(claims, route.permission)
         return replace(connection.caller, claims=claims)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.base.advice import Message, Text, new_token_command
+from agent.base.advice import Message, Text, ctl, new_token_command
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
@@ -83,15 +83,11 @@ def is_valid_subject(text: str) -> bool:
 def issuer_key(issuer: object, members: ClusterMembers) -> str:
     """Return the `ssh_public` of the head that a token names as its issuer. Raises Unauthorized."""
     if not isinstance(issuer, str) or not _UID.fullmatch(issuer):
-        raise Unauthorized(
-            Message(
-                "the token does not name its issuer (iss). Only the agent's own tokens count: {}", new_token_command()
-            )
-        )
+        raise Unauthorized("the token does not name its issuer (iss). Only the agent's own tokens count")
     head = members.heads.get(issuer)
     if head is not None:
         return head.ssh_public
-    raise Unauthorized(f"the token was issued by {issuer}, which is not a head of this cluster: get a new one")
+    raise Unauthorized(f"the token was issued by {issuer}, which is not a head of this cluster")
 
 
 def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:
@@ -131,19 +127,26 @@ def _read_time(payload: Mapping[str, Any], name: str) -> datetime | None:
 def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> None:
     """Raise RejectedToken for a token that is revoked, expired or not valid yet. Allows for `LEEWAY`."""
     if claims.token_id in members.revoked:
-        raise RejectedToken(
-            claims,
-            Message("the token was revoked. For a new one, run: {}", new_token_command(*claims.permissions)),
-            code="revoked",
-        )
+        raise RejectedToken(claims, "the token was revoked", code="revoked")
     if now - LEEWAY >= claims.expires:
-        raise RejectedToken(
-            claims,
-            Message("the token has expired. For a new one, run: {}", new_token_command(*claims.permissions)),
-            code="expired",
-        )
+        raise RejectedToken(claims, "the token has expired", code="expired")
     if claims.not_before is not None and now + LEEWAY < claims.not_before:
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
+
+
+def advise_new_token(refusal: Unauthorized, permission: str | None) -> Unauthorized:
+    """Add the command for a token that a route with this permission accepts, and that can replace the refused one."""
+    permissions = {permission} if permission else set()
+    if isinstance(refusal, RejectedToken):
+        permissions |= refusal.claims.permissions.intersection(PERMISSIONS)
+    if permissions == {JOIN_PERMISSION}:  # Its reader is on the head that wants to join.
+        invite = ctl("token", "--join", on="other", root=True)
+        reason = Message("{}. For a new one, run on a head of the cluster: {}", refusal, invite)
+    else:
+        reason = Message("{}. For a new one, run: {}", refusal, new_token_command(*permissions))
+    if isinstance(refusal, RejectedToken):
+        return RejectedToken(refusal.claims, reason, code=refusal.code)
+    return Unauthorized(reason, code=refusal.code)
 
 
 def check_permission(claims: Claims, permission: str | None) -> None:
