@@ -16,6 +16,7 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, rfc3339
 from agent.base.names import ETCD_UNIT
 from agent.base.state_directory import StateDirectory
+from agent.cluster.blocked_advice import postpone_writes
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.versions import MemberVersions, find_missed_release, parse_version, version_problem
 from agent.cluster.lifecycle.database_manager import DatabaseManager
@@ -102,6 +103,8 @@ def cluster_checks(
 
 def merge_findings(registry: HeadRegistry, findings: Sequence[Finding]) -> list[Finding]:
     """Report a lost quorum once, with what the other heads have answered."""
+    if registry.problem:  # This head was removed.
+        findings = list(map(postpone_writes, findings))
     try:
         members = registry.members
     except Unavailable:
@@ -280,6 +283,9 @@ def check_members(
         )
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
         finding = reword(finding, todo=Message.of(_advise_running_heads(peer_port), "" if has_quorum else _LAST_RESORT))
+    if finding.cause == Cause.NO_QUORUM:
+        answering = {head_name(member.head_uid, self_uid) for member in voters if member.has_no_leader}
+        finding = replace(finding, items=tuple(name for name in finding.items if name not in answering))
     advise = partial(
         _advise_head_without_vote, down=down, starting=starting, absent_voters=[uid for uid in absent if uid in heads]
     )
@@ -370,7 +376,7 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str], count: str, removable
     if healthy < quorum:
         detail = f"{count}, and {quorum} must: nothing can be written"
         todo = Message(
-            "wait a minute; if this does not change, start the others (see there `{}`); {}", _ETCD_JOURNAL, _RECOVER
+            "wait a minute; if this does not change, start the others, or see there `{}`; {}", _ETCD_JOURNAL, _RECOVER
         )
         return failed(_MEMBERS, names, detail, todo, cause=Cause.NO_QUORUM, items=unhealthy)
     may_fail = healthy - quorum

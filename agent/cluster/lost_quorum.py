@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from agent.base.advice import Message, head
+from agent.cluster.blocked_advice import postpone_writes
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, reword
 
 _MEMBERS = "database members"
@@ -40,14 +41,20 @@ def merge_quorum_findings(
     for finding in caused:
         if finding.check == _MEMBERS and finding.level is Level.FAILED:
             silent = Message.join(", ", (one if one == THIS_HEAD else head(one) for one in finding.items))
-            detail = Message("{}; no answer from {}", lost.description, silent or finding.subject)
+            detail = Message("{}; no answer from {}", lost.description, silent)
+            if not silent:
+                detail = Message("{}; its members answer, but have no leader", lost.description)
             merged = reword(lost, detail=detail, todo=finding.advice)
     merged = explain(merged)
     cut_off = {THIS_HEAD, *(finding.subject for finding in findings if finding.check in ("heads", "links"))}
     for finding in findings:
         if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject in cut_off:
             merged = reword(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
-    return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
+    return [
+        merged if finding is lost else postpone_writes(finding)
+        for finding in findings
+        if finding is lost or finding not in caused
+    ]
 
 
 def _is_caused_by_lost_quorum(finding: Finding) -> bool:

@@ -1,4 +1,4 @@
-"""Shortens the advice of a finding for a line of the journal."""
+"""Shortens the advice of a finding to its first step."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ def cut_after_first_step(advice: Message) -> Message:
     # The clause has several commands. An earlier sentence is better than the beginning of a series.
     if sentence := _cut(lead, _END_OF_SENTENCE):
         return Message.of(*sentence)
-    return Message.of(*lead, command)
+    closing_quote = Message("`") if rest and rest[0].text.startswith("`") else ""
+    return Message.of(*lead, command, closing_quote)
 
 
 def _cut(parts: Sequence[Part], end: str) -> list[Part] | None:

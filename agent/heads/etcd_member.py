@@ -23,3 +23,5 @@ class EtcdMemberStatus(Struct, frozen=True):
     """True if the member answers, but has not applied the committed writes in time. Its vote does not count then."""
     is_unchecked: bool = False
     """True if the member cannot be asked through its agent, but is connected to this head's member."""
+    has_no_leader: bool = False
+    """True if the member answers, but knows no leader."""

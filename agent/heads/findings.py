@@ -245,7 +245,9 @@ def check_head_states(
             found.append(warning("heads", head.uid, detail, todo, cause="heartbeats-blocked"))
         else:
             detail = f"its state is {head.state}"
-            todo = Message("{}, or wait for the verdict", _look_at(head.uid))
+            todo = _look_at(head.uid)
+            if quorum_state != "minority":  # A verdict needs a quorum.
+                todo = Message("{}, or wait for the verdict", todo)
             found.append(warning("heads", head.uid, detail, todo, cause="head-not-up"))
     count = Counter(head.state for head in heads)
     maintenance = f", {count['maintenance']} in maintenance" if count["maintenance"] else ""

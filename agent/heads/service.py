@@ -213,15 +213,26 @@ class HeadService:
         """
         uid = self.resolve_uid(uid)
         if uid == self.self_uid:
-            raise Conflict(
-                Message(
-                    "cannot remove this head itself. To leave the cluster, run: {} (POST /database/leave)", ctl("leave")
-                ),
-                code="self",
-            )
+            raise Conflict(Message("cannot remove this head itself. {}", await self._advise_leaving()), code="self")
         # The record stays until the member is removed, so a second request would report the same eviction as its own.
         async with self._eviction_locks.setdefault(uid, asyncio.Lock()):
             return await self._remove(uid, expect, only_down=only_down)
+
+    async def _advise_leaving(self) -> Message:
+        if not self.problem:  # A head that was removed can always leave.
+            if self._registry.members.heads.keys() <= {self.self_uid}:
+                return Message("It is the only head")
+            if not await self._can_leave():
+                return Message("It cannot leave the cluster now either. To see why: {}", ctl("status"))
+        return Message("To leave the cluster (POST /database/leave), run: {}", ctl("leave"))
+
+    async def _can_leave(self) -> bool:
+        if not self._store.has_quorum or self._get_etcd_members is None:
+            return self._store.has_quorum
+        try:
+            return not removal_refusal(await self._get_etcd_members(), self.self_uid)
+        except Unavailable:
+            return False
 
     async def _remove(self, uid: str, expect: int | None, *, only_down: bool) -> Record:
         check_quorum(self._store.staleness)
@@ -313,7 +324,7 @@ class HeadService:
 
         Raises Unavailable without a quorum, and Conflict (`two-heads`) if the reason is the other one of two heads.
         """
-        if not self._store.has_quorum and len(heads := self._registry.members.heads) == 2:
+        if not self._store.has_quorum and not self.problem and len(heads := self._registry.members.heads) == 2:
             if self.list_down():
                 raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
             if any(self.maintenance_end(uid) for uid in heads if uid != self.self_uid):

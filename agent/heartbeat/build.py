@@ -55,6 +55,7 @@ async def build_heartbeats(
         clock,
         runtime.run_id,
         can_write=lambda: store.has_quorum,
+        is_removed=lambda: registry.problem is not None,
     )
     losses = LossHistory(detector, JsonStateFile(runtime.disks, live.config.state.directory / STATE_FILE), clock)
     await losses.load()

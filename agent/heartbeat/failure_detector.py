@@ -46,6 +46,7 @@ class FailureDetector:
         clock: Clock,
         run_id: str | None = None,
         can_write: Callable[[], bool] = lambda: True,
+        is_removed: Callable[[], bool] = lambda: False,
     ) -> None:
         """`can_write` returns whether this head can write to the database."""
         self.self_uid = self_uid
@@ -57,6 +58,7 @@ class FailureDetector:
         """The last run of this agent did not stop in order."""
         self._get_members = get_members
         self._can_write = can_write
+        self._is_removed = is_removed
         self._live = live
         self._clock = clock
         self._seq = 0
@@ -287,7 +289,9 @@ class FailureDetector:
         if before is QuorumState.MINORITY and self.quorum_state is not QuorumState.MINORITY:
             self._observing_since = now
         # Without a quorum, a head in a cluster of two still reports the other one as down. It cannot act on that.
-        may_judge = self.quorum_state is not QuorumState.MINORITY or (len(heads) == 2 and self.self_uid in heads)
+        # To a head that was removed, the other sends no heartbeats.
+        is_one_of_two = len(heads) == 2 and self.self_uid in heads and not self._is_removed()
+        may_judge = self.quorum_state is not QuorumState.MINORITY or is_one_of_two
         observer = ObserverState(may_judge, self._observing_since, self._pause_ended)
         timeouts = self._live.config.heartbeat
         silent = sum(

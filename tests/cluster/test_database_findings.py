@@ -7,12 +7,13 @@ from collections.abc import Sequence
 import pytest
 
 from agent.app.findings import check_loops
+from agent.base.advice import Message, ctl
 from agent.base.errors import Unavailable
 from agent.base.loops import Loop
 from agent.cluster.findings import DatabaseFacts, check_database, check_members
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.database.findings import check_backups
-from agent.doctor.finding import Level
+from agent.doctor.finding import FindingAction, Level, warning
 from agent.files.findings import check_scan
 from agent.heads.certificate_findings import DAY
 from agent.heads.clock_findings import check_clocks
@@ -183,3 +184,17 @@ async def test_etcd_tells_which_members_are_connected(tmp_path):
             shown = (await heads[0].ctl("status")).stdout
     assert "3 voters, 1 not checked" in shown, shown
     assert "2 of 3 voters" not in shown
+
+
+def test_without_a_quorum_no_other_finding_recommends_a_write():
+    clean = ctl("database", "clean")
+    button = FindingAction("Clean", "POST", "/database/clean")
+    full = warning("disk", "state", "it is full", Message("run `{}`", clean), button, cause="disk-full", command=clean)
+    down = check_head_states("a", [HeadFacts("b", "", "down", {})], "minority", "")
+    own = EtcdMemberStatus("a", "", healthy=False, has_no_leader=True)
+    members = check_members([own, member("b", well=False)], "ab", "a", up="a")
+    disk, head, lost = merge_quorum_findings([full, *down, *check_database(NO_QUORUM), *members])
+    assert (disk.advice.commands, disk.command, disk.action) == ([], None, None)
+    assert head.todo == "run there `systemctl status clusterware-head-agent`"
+    assert lost.detail.endswith("no answer from b")
+    assert [step.sentence for step in lost.steps if step.sentence.startswith(")")] == []

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-_STARTS = r"Periodic|run_unwatched|loops\.add|monitor\.run|jobs\.run|jobs\.run_detached|run_in_background"
+_STARTS = r"Periodic|StateSaver|run_unwatched|loops\.add|monitor\.run|jobs\.run|jobs\.run_detached|run_in_background"
 _NAME = re.compile(rf'(?:(?:{_STARTS})\(\s*|^(?:\w+_)?JOB = )"([^"]+)"', re.MULTILINE)
 
 

@@ -295,7 +295,15 @@ class MemberChanger:
         lags = progress is not None and progress.lags
         leader = progress.status.leader if progress and not lags else 0  # A member that lags may name a former one.
         return EtcdMemberStatus(
-            uid, peer_url, not member.learner, leader == member.id != 0, leader != 0, member.id, bool(member.name), lags
+            uid,
+            peer_url,
+            not member.learner,
+            leader == member.id != 0,
+            leader != 0,
+            member.id,
+            bool(member.name),
+            lags,
+            has_no_leader=progress is not None and not progress.status.leader,
         )
 
     def member_url(self, member: ListedMember) -> str | None:

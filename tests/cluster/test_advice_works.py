@@ -1,0 +1,95 @@
+"""Runs the commands that `status` and refusals recommend, in the state in which they are printed."""
+
+import contextlib
+import re
+import shlex
+import signal
+
+import pytest
+
+from tests.support.agents.cluster_heads import LONG, cluster_heads, form_cluster
+from tests.support.waiting import eventually, wait_for
+
+pytestmark = [pytest.mark.release, pytest.mark.timeout(240)]
+
+REFUSED_ALWAYS = ["heads evict {own} --yes"]
+REFUSED_WITH_QUORUM = ["leave --yes", "database recover --yes"]
+REFUSED_WITHOUT_QUORUM = [
+    "heads evict {other} --yes",
+    "heads evict --down --yes",
+    "heads maintenance {other} --for 1h",
+    "token --lifespan 1h --permissions HeadsRead",
+    "token --join",
+    "database clean --yes",
+    "images prune --older-than 1d --yes",
+    "repos add rocky",
+    "ca rotate --yes",
+]
+QUESTIONS = {"status", "doctor", "database backups", "database restore --help"}
+ABOUT_THE_MACHINE = {"config apply"}
+"""These agents are not installed."""
+STATES = {  # The heads, the dead ones, the commands that are refused, and the ways out.
+    "one head": (1, 0, REFUSED_WITH_QUORUM, []),
+    "one of two": (2, 1, [*REFUSED_WITHOUT_QUORUM, "leave --yes"], ["database recover", "heads evict --down --force"]),
+    "one of three": (3, 2, [*REFUSED_WITHOUT_QUORUM, "leave --yes"], ["database recover"]),
+    "two of three": (3, 1, REFUSED_WITH_QUORUM, ["heads evict {other}", "heads evict --down"]),
+    "removed": (2, 0, REFUSED_WITHOUT_QUORUM, ["leave", "token --join"]),
+}
+
+
+async def causes(head):
+    return {finding["cause"] for finding in (await head.data("GET", "/head/doctor"))["findings"]}
+
+
+@contextlib.asynccontextmanager
+async def heads_in(state, directory):
+    count, dead, _, _ = STATES[state]
+    async with cluster_heads(directory, count) as heads:
+        own = heads[0]
+        if count > 1:
+            await form_cluster(*heads)
+        for head in heads[count - dead :]:
+            head.stop()
+            await head.etcd.end(signal.SIGKILL)
+        if state == "removed":
+            await heads[1].data("DELETE", f"/head/{own.uid}")
+            await wait_for(lambda: own.agent.database.etcd.is_shut_out, seconds=LONG)
+            await wait_for(lambda: own.state_of(heads[1]) == "unknown", seconds=LONG)
+        if state not in ("one head", "two of three"):
+            await wait_for(lambda: not own.records.has_quorum, seconds=LONG)
+        if dead:
+            cause = "head-down" if dead == 1 else "head-not-up"
+            await eventually(lambda: causes(own), lambda found: cause in found, seconds=LONG)
+        yield own, heads[-1]
+
+
+@pytest.mark.parametrize(
+    ("state", "way_out"), [(state, way) for state, row in STATES.items() for way in row[3] or [""]]
+)
+async def test_each_recommended_command_works(tmp_path, state, way_out):
+    _, _, refused, ways_out = STATES[state]
+    async with heads_in(state, tmp_path) as (own, other):
+
+        def fill(line):
+            return line.format(own=own.uid, other=other.uid)
+
+        printed = ""
+        for line in ["status", "heads down", *REFUSED_ALWAYS, *refused]:
+            done = await own.ctl(*fill(line).split())
+            assert done.returncode or line in ("status", "heads down"), line
+            printed += done.stdout + done.stderr
+        advised = {line.strip() for line in re.findall(r"cw-headctl ([-\w ]+)", printed)} - ABOUT_THE_MACHINE
+        assert advised - QUESTIONS == set(map(fill, ways_out)), printed
+        assert not re.search("wait for the verdict|no answer from this head|restart the agent", printed), printed
+        for line in advised & QUESTIONS:
+            assert (await own.ctl(*line.split())).returncode in (0, 3), line
+
+        if way_out == "token --join":
+            join = (await other.ctl(*way_out.split())).stdout.splitlines()[-1]
+            _, token, _, _, *words = shlex.split(join)  # echo TOKEN | cw-headctl join ...
+            done = await own.ctl(*(token if word == "-" else word for word in words))
+            assert done.returncode == 0, done
+        elif way_out:
+            done = await own.ctl(*fill(way_out).split(), "--yes")
+            assert done.returncode == 0, done
+        await eventually(lambda: own.ctl("repos", "add", "alma"), lambda done: done.returncode == 0, seconds=LONG)
