@@ -223,3 +223,54 @@ async def test_a_small_tree_of_software_that_keep_matches_with_a_star(pattern, t
     setup = make_root({**sources("opt/site"), "opt/site/roles/gpu.py": text}, boot="text")
     setup.set(keep=(pattern,))
     assert await keeps_driver(setup) == expected
+
+
+@pytest.mark.parametrize("text", [DOWNLOAD, COPY])
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        ("cd /opt/site; python gpu.py", "gpu.py"),
+        ("/mnt/sysimage/opt/site/bin/firstboot", "bin/firstboot"),
+        ("$top/site/bin/firstboot", "bin/firstboot"),
+        ("cd /opt/site; bin/firstboot", "bin/firstboot"),
+        ("sh /opt/site/setup.sh", "gpu.conf"),
+        ("sh setup.sh", "gpu.conf"),
+        ("/mnt/sysimage/opt/site/bin/start", "gpu.py"),
+    ],
+)
+async def test_a_guess_names_a_script_in_a_large_tree_of_the_site(line, path, text):
+    scripts = {"opt/site/setup.sh": ". ./gpu.conf", "opt/site/bin/start": "python gpu.py", f"opt/site/{path}": text}
+    assert await keeps_driver(make_root(sources("opt/site") | scripts, line))
+    assert not await keeps_driver(make_root(sources("opt/site") | scripts))
+
+
+@pytest.mark.parametrize(
+    ("others", "path", "line"),
+    [
+        (sources("opt/site"), "opt/site/gpu.py", "python $role.py"),
+        (sources("opt/site"), "opt/site/hooks/10-gpu", "run-parts /mnt/sysimage/opt/site/hooks"),
+        (sources("opt/site"), "opt/site/urls.txt", "wget -i urls.txt"),
+        (sources("usr/local/lib/site"), "usr/local/lib/site/gpu.py", "python gpu.py"),
+        ({f"opt/site/{n}/gpu.py": "pass" for n in range(MAX_SITE_SOURCES)}, "opt/site/gpu.py", "python gpu.py"),
+    ],
+)
+async def test_a_weaker_guess_in_software_takes_the_network_locations(others, path, line):
+    assert await keeps_driver(make_root({**others, path: DOWNLOAD}, line))
+    assert not await keeps_driver(make_root({**others, path: COPY}, line))
+
+
+@pytest.mark.parametrize(
+    ("others", "path"),
+    [
+        (sources("opt/python/lib/python3.12"), "opt/python/lib/python3.12/gpu.py"),
+        ({f"opt/app/{n}/gpu.py": "pass" for n in range(MAX_SMALL_TREE)}, "opt/app/gpu.py"),
+    ],
+)
+async def test_a_pattern_has_no_library_and_no_huge_tree_read(others, path):
+    assert not await keeps_driver(make_root({**others, path: DOWNLOAD}, "python $role.py"))
+
+
+@pytest.mark.parametrize(("text", "expected"), [(DOWNLOAD, True), (COPY, False)])
+async def test_a_guess_in_a_source_file_starts_no_cascade(text, expected):
+    scripts = {"opt/site/main.py": 'run("gpu.py")', "opt/site/gpu.py": text}
+    assert await keeps_driver(make_root(sources("opt/site") | scripts, "python main.py")) == expected

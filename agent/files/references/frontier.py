@@ -50,19 +50,27 @@ class Frontier:
     def list_texts(self, match: Match) -> set[str]:
         """Return the files to read for one edge, without those of a directory that was entered in this way before."""
         texts = set[str]()
+        refused = set[str]()
         pending = [(path, match) for path in match.paths]
         while pending:
             path, edge = pending.pop()
             checkpoint(path)
             self._parents_of_named.add(parent_of(path))
             if path not in self._index.subdirectories:
-                if not self._index.targets_of(path) and self._scope.may_read(path, edge):
+                if self._index.targets_of(path):
+                    continue
+                if self._scope.may_read(path, edge):
                     texts.add(path)
+                else:
+                    refused.add(path)
             elif (path, edge.reach, edge.is_explicit) not in self._entered:
                 self._entered.add((path, edge.reach, edge.is_explicit))
                 texts |= self._enter(path, edge)
                 pending += self._list_link_targets(path, edge)
-        return texts
+        whole, for_locations = self._scope.divide_guessed(refused, match)
+        for path in for_locations:
+            self.queue_for_locations(path, [path])
+        return texts.union(whole)
 
     def take_small_trees(self) -> list[str]:
         """Return the other files of the small trees since the last call."""
@@ -110,6 +118,8 @@ class Frontier:
             is_software = directory != top and self._scope.zone_of(directory) is Zone.SOFTWARE
             if self._scope.is_configuration(directory) or (is_software and is_small and match.is_explicit):
                 self.queue_for_locations(top, (file for path in paths for file in index.targets_of(path) or (path,)))
+            elif takes_all and not match.is_explicit and self._scope.is_source_tree(directory):
+                self.queue_for_locations(top, (path for path in paths if not index.targets_of(path)))
             # An export of `opt` does not make scripts of the sources below it.
             edge = match._replace(is_explicit=False) if is_software else match
             for path in paths:

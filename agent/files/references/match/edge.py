@@ -33,6 +33,8 @@ class Match(NamedTuple):
     """The word has a variable or a wildcard."""
     is_explicit: bool = False
     """The word is the path of a file, or a URL on a head. Only that has a system's own file read: see `Scope`."""
+    is_by_name: bool = False
+    """The word has the whole name of the file, though perhaps not its directory."""
 
     @property
     def is_certain(self) -> bool:

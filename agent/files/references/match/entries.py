@@ -48,6 +48,13 @@ def list_directories(index: StoreIndex) -> Entries:
     return Entries(index, [*filter(None, index.subdirectories), *index.list_directory_links()])
 
 
+def list_recognized_software(index: StoreIndex, scope: Scope) -> Entries:
+    """Return the files of the software in which only a whole name has a text searched."""
+    software = (directory for directory in index.walk("") if scope.zone_of(directory) is Zone.SOFTWARE)
+    recognized = (directory for directory in software if not scope.is_source_tree(directory))
+    return Entries(index, (path for directory in recognized for path in index.files.get(directory, ())))
+
+
 def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_system: bool) -> Entries:
     """Return the files for which a guess can change something.
 
@@ -64,7 +71,7 @@ def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_sy
                 covered.add(directory)
             if directory not in covered:
                 yield from index.list_paths(directory)
-            elif scope.zone_of(directory) in zones:
+            elif scope.zone_of(directory) in zones or scope.is_source_tree(directory):
                 yield from [path for path in index.list_paths(directory) if not is_package(path)]
             elif scope.zone_of(directory) is Zone.SOFTWARE:
                 yield from [path for path in index.list_paths(directory) if path.endswith(SHELL_SCRIPTS)]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -18,12 +18,13 @@ from agent.files.references.budget import checkpoint
 from agent.files.references.match import patterns
 from agent.files.references.match.directories import DirectoryRule
 from agent.files.references.match.edge import Edge, Match, Reach
-from agent.files.references.match.entries import Entries, list_directories, list_files
+from agent.files.references.match.entries import Entries, list_directories, list_files, list_recognized_software
 from agent.files.references.match.hosts import may_be_head
 from agent.files.references.match.path_patterns import matches_pattern
 from agent.files.references.match.paths import NO_PLACE, Lookup, PathRule, Place
 from agent.files.references.match.pieces import PieceRule
 from agent.files.references.match.scope import Scope, Zone, spells_system_directory
+from agent.files.references.match.software import is_source
 from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.references.words.word import Line, Scan, Word
@@ -49,12 +50,16 @@ class MatchedText(NamedTuple):
     path: str
     scan: Scan
     lines: Sequence[_MatchedLine]
+    is_installed_source: bool
+    """Such files mention each other, so following their names would read the whole program."""
 
     def list_edges(self, matches: Mapping[_MatchedLine, Sequence[Match]] | None = None) -> list[Edge]:
         """Return the edges of the path rule, or those of other `matches` of the lines."""
         edges = []
         for number, line in zip(self.scan.numbers, self.lines, strict=True):
             if found := line.matches if matches is None else matches[line]:
+                if self.is_installed_source:
+                    found = [match._replace(is_by_name=False) for match in found]
                 edges += [Edge(number, match) for match in found]
         return edges
 
@@ -80,7 +85,7 @@ class Matcher:
         for line in scan.lines:
             checkpoint(path)
             lines.append(self._match_line(line, path, place if self._is_local(line, nearby) else NO_PLACE))
-        return MatchedText(path, scan, lines)
+        return MatchedText(path, scan, lines, is_source(path) and self._scope.is_installed(path))
 
     def guess(self, texts: Sequence[MatchedText], named: Mapping[str, Reach], read: Set[str]) -> list[list[Edge]]:
         """Apply the other rules, and return the further edges of each text. One pass over the store serves all texts.
@@ -103,6 +108,10 @@ class Matcher:
             checkpoint(text.path)
             edges.append([*text.list_edges(matches), *pieces.match(text.scan)])
         return edges
+
+    @cached_property
+    def _software(self) -> Entries:
+        return list_recognized_software(self._index, self._scope)
 
     def _is_local(self, line: Line, nearby: Sequence[Set[str]]) -> bool:
         """Return whether a word may be relative to its text. Most lines mean the same in all places."""
@@ -179,13 +188,16 @@ class Matcher:
     def _match_name(self, word: Word, files: Entries) -> Sequence[Match]:
         """Return the files with the base name of a word, unless its whole path names one after a leading variable."""
         name = name_of(word.path)
-        if not (namesakes := files.find(fold(name))):
+        namesakes = files.find(fold(name))
+        in_software = self._software.find(fold(name))
+        groups = [namesakes] if in_software <= namesakes else [namesakes, in_software]
+        if not any(groups):
             return ()
         if word.text.startswith(("*", "/*")) and "/" in (rest := word.path.lstrip("/*")):
             lookup = self._look_up(replace(word, text=rest), NO_PLACE)
             if lookup.is_file:
                 return lookup.matches
-        return [Match(name, namesakes, is_explicit=self._is_url(word))]
+        return [Match(name, paths, is_explicit=self._is_url(word), is_by_name=True) for paths in groups if paths]
 
     def _is_url(self, word: Word) -> bool:
         return may_be_head(word.host, self._heads)

@@ -115,6 +115,7 @@ class PathRule:
             Strength.CERTAIN if is_certain else Strength.GUESS,
             Reach.ALL_TEXTS if is_path else Reach.BOOT_FILES,
             is_explicit=is_certain if is_directory else is_path and word.may_be_certain,
+            is_by_name=word.may_be_certain and not is_directory,
         )
 
     def _iter_candidates(self, word: Word, path: str, place: Place) -> Iterator[_Candidate]:

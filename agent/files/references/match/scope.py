@@ -8,11 +8,13 @@ from enum import Enum, auto
 from agent.files.references.match.edge import Match
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.packages import is_package, is_package_index, may_be_script
-from agent.files.references.match.software import find_software, has_toolchain
+from agent.files.references.match.software import find_software, has_toolchain, is_never_run, is_recognized
 from agent.files.references.match.store_index import StoreIndex, iter_parents, join, parent_of
 
 MAX_SMALL_TREE = 1000
 """Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
+MAX_NAMESAKES = 20
+"""Files of software that one name has read. A name such as `__init__.py` singles out no script."""
 _SYSTEM_DIRECTORIES = ("usr", "etc", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
 """Where a root file system has the files of its packages."""
 _SITE_DIRECTORIES = ("usr/local", "var/lib/tftpboot")
@@ -30,7 +32,10 @@ class Zone(Enum):
     SYSTEM = auto()
     """Those that an explicit edge leads to. The thousands of texts of a system name nearly anything."""
     SOFTWARE = auto()
-    """As `SYSTEM`, and all shell scripts that an edge leads to. Those are few, and may be the site's."""
+    """As `SYSTEM`, and all shell scripts that an edge leads to. Those are few, and may be the site's.
+
+    `Scope.divide_guessed` adds the other texts that may be the site's.
+    """
     UNSEARCHED = auto()
     """Those that a certain path names."""
 
@@ -67,6 +72,7 @@ class Scope:
         self._borders: dict[str, Zone] = {"": Zone.OPEN}
         """The directories at which a zone begins."""
         self._zones: dict[str, Zone] = {}
+        self._recognized = set[str]()
         for root in self._roots:
             self._borders |= {join(root, name): Zone.SYSTEM for name in _SYSTEM_DIRECTORIES}
             self._borders |= {join(root, name): Zone.OPEN for name in _SITE_DIRECTORIES}
@@ -75,6 +81,7 @@ class Scope:
         for root in self._roots:
             software = [path for path in find_software(index, root) if not self.is_installed(path)]
             self._borders |= dict.fromkeys(software, Zone.SOFTWARE)
+            self._recognized.update(path for path in software if is_recognized(index, path))
 
     def is_in_root(self, path: str) -> bool:
         """Return whether a path is in an unpacked root file system."""
@@ -83,6 +90,12 @@ class Scope:
     def is_installed(self, path: str) -> bool:
         """Return whether a file or a directory belongs to a system or to installed software."""
         return self._find_built_in_zone(path) is not Zone.OPEN
+
+    def is_source_tree(self, directory: str) -> bool:
+        """Return whether only the number of sources makes a directory software. The site may have written them."""
+        if self.zone_of(directory) is not Zone.SOFTWARE:
+            return False
+        return self._recognized.isdisjoint((directory, *iter_parents(directory)))
 
     def is_configuration(self, directory: str) -> bool:
         """Return whether a directory is in `etc` or `usr/local/etc` of a root file system."""
@@ -124,6 +137,28 @@ class Scope:
         if zone is Zone.SYSTEM or (zone is Zone.SOFTWARE and not path.endswith(SHELL_SCRIPTS)):
             return match.is_explicit
         return is_named or not is_package_index(path)
+
+    def divide_guessed(self, refused: Collection[str], match: Match) -> tuple[list[str], list[str]]:
+        """Of the files that `may_read` refuses, return those to read whole, and those to search for network locations.
+
+        The words of a library lead to all its other sources, so only a source tree has texts read whole.
+        """
+        own: list[str] = []
+        installed: list[str] = []
+        for path in refused:
+            directory = parent_of(path)
+            if self.zone_of(directory) is Zone.SOFTWARE and self.may_read_locations(path):
+                group = own if self.is_source_tree(directory) else installed
+                group.append(path)
+        whole: list[str] = []
+        if match.is_by_name and len(own) <= MAX_NAMESAKES:
+            whole = [path for path in own if not is_never_run(path)]
+        for_locations: list[str] = []
+        if len(own) <= MAX_SMALL_TREE:
+            for_locations += [path for path in own if path not in whole]
+        if match.is_by_name and len(installed) <= MAX_NAMESAKES:
+            for_locations += installed
+        return whole, [path for path in for_locations if not is_package_index(path)]
 
     def may_read_locations(self, path: str) -> bool:
         """Return whether a file may be searched for network locations."""

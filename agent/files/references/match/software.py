@@ -10,11 +10,12 @@ from agent.files.references.match.store_index import StoreIndex, join, name_of, 
 MAX_SITE_SOURCES = 100
 """A directory tree with more source files is installed software."""
 _HEADERS = (".h", ".hh", ".hpp", ".hxx", ".cuh")
+_COMPILED = (*_HEADERS, ".c", ".cc", ".cpp", ".cu", ".f", ".f90", ".F90", ".go", ".rs", ".java", ".cmake", ".m4")
+_DOCUMENTS = (".html", ".pod", ".rst", ".tex", ".sty", ".msg")
 _SOURCES = (
-    *_HEADERS,
-    *(".c", ".cc", ".cpp", ".cu", ".f", ".f90", ".F90", ".go", ".rs", ".java", ".cmake", ".m4"),
+    *_COMPILED,
     *(".py", ".pyi", ".pl", ".pm", ".rb", ".tcl", ".js", ".ts", ".php", ".jl", ".R", ".m", ".el", ".vim", ".eb"),
-    *(".html", ".pod", ".rst", ".tex", ".sty", ".msg"),
+    *_DOCUMENTS,
 )
 _LIBRARY_PARENTS = ("lib", "lib64", "libexec", "share", "src")
 """Each subdirectory of these belongs to one program."""
@@ -36,11 +37,11 @@ def find_software(index: StoreIndex, root: str) -> Iterator[str]:
     # From the bottom up, so that a library in `opt/site/vendor` does not turn `opt/site` into software.
     for directory in reversed(list(index.walk(root))):
         children = index.subdirectories[directory]
-        own = sum(path.endswith(_SOURCES) for path in index.files.get(directory, ()))
+        own = sum(is_source(path) for path in index.files.get(directory, ()))
         total[directory] = own + sum(total[child] for child in children)
         if directory == root or name_of(directory) in _SHARED:
             continue
-        if name_of(parent_of(directory)) in _LIBRARY_PARENTS or has_toolchain(index, directory):
+        if _is_one_program(index, directory):
             count = total[directory]
         else:
             count = own + sum(unclaimed.get(child, 0) for child in children)
@@ -50,9 +51,28 @@ def find_software(index: StoreIndex, root: str) -> Iterator[str]:
             unclaimed[directory] = count
 
 
+def is_recognized(index: StoreIndex, directory: str) -> bool:
+    """Return whether more than the number of its sources shows that a directory of `find_software` is software."""
+    return _is_one_program(index, directory) or _has_known_layout(index, directory)
+
+
+def is_source(path: str) -> bool:
+    """Return whether a file counts towards `MAX_SITE_SOURCES`."""
+    return path.endswith(_SOURCES)
+
+
+def is_never_run(path: str) -> bool:
+    """Return whether a file is a document, or a source for a compiler."""
+    return path.endswith((*_COMPILED, *_DOCUMENTS, ".txt", ".md"))
+
+
 def has_toolchain(index: StoreIndex, prefix: str) -> bool:
     """Return whether an interpreter or a compiler is installed with this prefix. A link to one does not count."""
     return any(_TOOLCHAIN.fullmatch(name_of(path)) for path in index.files.get(join(prefix, "bin"), ()))
+
+
+def _is_one_program(index: StoreIndex, directory: str) -> bool:
+    return name_of(parent_of(directory)) in _LIBRARY_PARENTS or has_toolchain(index, directory)
 
 
 def _has_known_layout(index: StoreIndex, directory: str) -> bool:
