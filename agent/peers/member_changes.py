@@ -87,7 +87,9 @@ def build_joined_cluster(cluster_id: str, join: MemberChange) -> Record:
     return Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, {"id": cluster_id, _FIELD: json_roundtrip([join])})
 
 
-def report_membership(cluster: Record, uid: str, *, is_listed: bool, has_quorum: bool) -> MembershipReport:
+def report_membership(
+    cluster: Record, uid: str, *, is_listed: bool, has_quorum: bool, key_sha256: str | None = None
+) -> MembershipReport:
     """Return what the cluster's record says about a head."""
     ended = [one for one in _read_ended(cluster) if one.head == uid]
     return MembershipReport(
@@ -96,10 +98,11 @@ def report_membership(cluster: Record, uid: str, *, is_listed: bool, has_quorum:
         joined=_list_joins(cluster, uid),
         ended=tuple(one.id for one in ended if not one.by_force),
         ended_by_force=tuple(one.id for one in ended if one.by_force),
+        key_sha256=key_sha256,
     )
 
 
-def describe_own_membership(cluster: Record, members: ClusterMembers) -> OwnMembership:
+def describe_own_membership(cluster: Record, members: ClusterMembers, key_sha256: str | None = None) -> OwnMembership:
     """Return this head's present membership or, without a record, its last one."""
     uid = members.self_uid
     if own := members.heads.get(uid) or members.evicted.get(uid):
@@ -114,6 +117,7 @@ def describe_own_membership(cluster: Record, members: ClusterMembers) -> OwnMemb
         # If this head's list is truncated, a complete one is older than it.
         is_join_recorded=joins is None or own_id in joins,
         has_one_partner=len(members.heads.keys() - {uid}) == 1,
+        key_sha256=key_sha256,
     )
 
 

@@ -38,6 +38,8 @@ class MembershipReport(Struct, frozen=True, kw_only=True):
     """The memberships whose end is recorded, in this cluster or in those that the head has come from."""
     ended_by_force: tuple[str, ...] = ()
     """Those that the head has ended without a quorum, because it knew of no third head."""
+    key_sha256: str | None = None
+    """The key that the record with this uid pins."""
 
 
 class OwnMembership(Struct, frozen=True, kw_only=True):
@@ -48,6 +50,8 @@ class OwnMembership(Struct, frozen=True, kw_only=True):
     is_join_recorded: bool
     """A complete list of changes must have this join. The first head has none, and a head before 0.6.0 wrote none."""
     has_one_partner: bool
+    key_sha256: str | None = None
+    """The key that this head uses now."""
 
 
 class Evidence(Enum):
@@ -74,7 +78,7 @@ def weigh_report(
 ) -> Evidence:
     """Return what the report of a head of `cluster` shows. This head joined at least `member_for` seconds before."""
     shares_database = cluster == own.cluster and uses_etcd
-    if shares_database and report.is_listed:
+    if shares_database and report.is_listed and not _is_replaced(own, report):
         return Evidence.CONFIRMED if report.has_quorum else Evidence.LISTED
     # With a third head, this one may still get a quorum.
     if own.id in report.ended or (own.id in report.ended_by_force and own.has_one_partner):
@@ -86,6 +90,16 @@ def weigh_report(
     if own.is_join_recorded and report.joined is not None and own.id not in report.joined:
         return Evidence.NEVER_JOINED
     return Evidence.REMOVED if shares_database else Evidence.NONE
+
+
+def _is_replaced(own: OwnMembership, report: MembershipReport) -> bool:
+    """Return whether another machine has taken this head's uid.
+
+    Another key alone may be a rotation, and an ended membership alone may be this head's own rejoin.
+    """
+    if own.key_sha256 is None or report.key_sha256 is None:
+        return False
+    return own.id in report.ended and report.key_sha256.lower() != own.key_sha256
 
 
 def update_evidence(earlier: Evidence, answer: Evidence) -> Evidence:

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import to_builtins
+from msgspec.structs import replace
 
 from agent.cluster.join.protocol import weigh_answer
 from agent.peers.member_changes import (
@@ -18,13 +19,14 @@ from agent.peers.membership_state import MAX_QUORUM_LAG, Evidence, MembershipSta
 from agent.peers.messages import PeerResponse
 from agent.records.etcd.quorum_check import ELECTION_TIME, FORWARDED_INTERVAL
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete
+from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.cluster.memory_member import MemoryMember
+from tests.cluster.memory_member import HEADS, MemoryMember
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER
 
 JOIN = MemberChange(ChangeKind.JOINED, ME, "monday", PEER)
 EVICTION = MemberChange(ChangeKind.EVICTED, ME, "monday", PEER)
+SECOND_JOIN = MemberChange(ChangeKind.JOINED, ME, "friday", PEER)
 UNRELATED = MemberChange(ChangeKind.JOINED, OTHER, "monday", PEER)
 
 
@@ -126,3 +128,30 @@ async def test_an_earlier_confirmation_does_not_hide_a_removal(tmp_path):
     await member.store.commit(Delete(Kind.HEAD, ME))
     await member.registry.load()
     assert member.registry.state is MembershipState.REMOVED
+
+
+@pytest.mark.parametrize("has_own_record", [True, False])
+@pytest.mark.parametrize(
+    ("changes", "key", "state"),
+    [
+        pytest.param([JOIN, EVICTION, SECOND_JOIN], "f" * 64, "removed", id="a replacement"),
+        pytest.param([JOIN, EVICTION, SECOND_JOIN], HEADS[ME].key_sha256, "member", id="a rejoin"),
+        pytest.param([JOIN, EVICTION, SECOND_JOIN], None, "member", id="no pinned key"),
+        pytest.param([JOIN], "f" * 64, "member", id="a rotation"),
+    ],
+)
+async def test_a_listing_of_another_machine_overrules_no_proof(tmp_path, has_own_record, changes, key, state):
+    async def load(history, heads):
+        member = MemoryMember(tmp_path)
+        puts = (Put(Kind.HEAD, uid, to_builtins(head)) for uid, head in heads.items())
+        await member.store.commit(Put(Kind.CLUSTER, "cluster", record(history).body), *puts)
+        await member.registry.load()
+        return member.registry
+
+    ours = await load([JOIN], {ME: replace(HEADS[ME], joined="monday")} if has_own_record else {})
+    theirs = await load(changes, {ME: replace(HEADS[ME], joined=changes[-1].joined, key_sha256=key)})
+    ours.record_evidence({PEER: Evidence.REMOVED})
+    report = await theirs.report_membership(ME)
+    evidence = weigh_report(ours.own_membership, report, cluster=CLUSTER, uses_etcd=True, member_for=60)
+    ours.record_evidence({PEER: evidence})
+    assert ours.state == state
