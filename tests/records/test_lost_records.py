@@ -91,6 +91,27 @@ async def test_a_loss_is_reported_until_the_backup_expires_or_any_head_restores(
         await wait_for(lambda: not overwritten(tmp_path))
 
 
+@pytest.mark.parametrize("event", ["restore", "write", "restore in another history", "restore and compaction"])
+async def test_only_a_proven_restore_ends_the_report_on_a_head_that_was_off(one_etcd, client, root, tmp_path, event):
+    async with open_head(one_etcd, f"/first{root}", tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, A, LOST))
+    await replace_all_records(client, KeyLayout(root), [])  # A restore before the loss does not count.
+    async with open_head(one_etcd, root, tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, B, {}))
+    (backup,) = overwritten(tmp_path)
+    if event == "restore in another history":
+        root = f"/third{root}"
+    if event != "write":
+        await replace_all_records(client, KeyLayout(root), archive.read(Path(backup.path)).rows)
+    async with open_store(one_etcd, root, owner=B) as other:
+        revision = await other.commit(Put(Kind.REPO, B, {}))
+    if event == "restore and compaction":
+        await client.call("kv/compaction", {"revision": str(revision)}, EtcdResponse)
+    async with open_head(one_etcd, root, tmp_path):
+        pass
+    assert (backup in overwritten(tmp_path)) == (event != "restore")
+
+
 @pytest.mark.parametrize("is_compacted", [False, True])
 @pytest.mark.parametrize("uid", [A, B])
 async def test_a_head_returns_to_a_longer_history(

@@ -74,7 +74,7 @@ class Cache:
         self.discarded: list[DiscardedRecords] = []
         """Former contents that another history of etcd has replaced. `DiskCopy` saves them as backups."""
         self.restores = 0
-        """The number of restores of a backup that the watch has seen."""
+        """The number of restores of a backup that the watch has seen, or that etcd's history proves."""
         self._records: dict[str, dict[str, CacheEntry]] = {}
         self._names: dict[NameKey, tuple[str, int]] = {}
         """The uid for each name, and the revision of that key."""

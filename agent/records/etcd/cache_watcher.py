@@ -132,16 +132,19 @@ class CacheWatcher:
         if options.get("serializable") and revision + info.base < self._cache.newest_store_revision:
             return
         changes = await self._read_keys(self._client, info.generation, revision=revision, **options)
+        is_same_generation = info_revision + info.base <= self._cache.newest_store_revision
+        has_missing_objects = self._cache.has_objects_missing_from(changes)
         if info != self._cache.generation_info and msgspec.json.encode(info) == self._watched_info:
             self._cache.restores += 1
-        elif self._cache.has_objects_missing_from(changes):
+        elif has_missing_objects or not is_same_generation:
             is_same = await self._is_same_history(info, revision, **options)
-            if is_same is None:
-                is_same_generation = info_revision + info.base <= self._cache.newest_store_revision
+            if is_same and not is_same_generation:  # A restore that the watch has missed.
+                self._cache.restores += 1
+            elif has_missing_objects and is_same is None:
                 self._cache.discard(
                     is_overwritten=is_same_generation and self._cache.has_missed_write(changes, info.base)
                 )
-            elif not is_same:
+            elif has_missing_objects and not is_same:
                 self._cache.discard(is_overwritten=True)
         self._cache.load_snapshot(info, info_revision, changes, revision)
         self.can_resume, self._backoff = not options.get("serializable"), 1
