@@ -221,7 +221,7 @@ class HeadService:
     async def _advise_leaving(self) -> Message:
         if not self.problem:  # A head that was removed can always leave.
             if self._registry.members.heads.keys() <= {self.self_uid}:
-                return Message("It is the only head")
+                return Message("It is the only head, so POST /database/leave has no cluster to leave either")
             if not await self._can_leave():
                 return Message("It cannot leave the cluster now either. To see why: {}", ctl("status"))
         return Message("To leave the cluster (POST /database/leave), run: {}", ctl("leave"))

@@ -87,7 +87,8 @@ async def test_each_recommended_command_works(tmp_path, state, way_out):
         if way_out == "token --join":
             join = (await other.ctl(*way_out.split())).stdout.splitlines()[-1]
             _, token, _, _, *words = shlex.split(join)  # echo TOKEN | cw-headctl join ...
-            done = await own.ctl(*(token if word == "-" else word for word in words))
+            (tmp_path / "token").write_text(token)
+            done = await own.ctl(*(str(tmp_path / "token") if word == "-" else word for word in words))
             assert done.returncode == 0, done
         elif way_out:
             done = await own.ctl(*fill(way_out).split(), "--yes")

@@ -113,5 +113,5 @@ def test_changed_host_key_is_detected(tmp_path: Path) -> None:
 
 async def test_a_head_without_a_record_makes_no_token(tmp_path: Path) -> None:
     make = maker(pair("ed25519").write(tmp_path / "key"), replace(members(), heads={}))
-    with pytest.raises(Conflict, match="not the ssh_public of its record"):
+    with pytest.raises(Conflict, match="not among the heads of its cluster"):
         await make.make("alice", ["HeadsRead"], DAY)
