@@ -30,7 +30,7 @@ else ifneq ($(filter test-release test-rare test-against-release record-release 
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate snapshots record-answers record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
@@ -40,6 +40,8 @@ help:
 	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
 	@echo 'make test-against-release COMMIT=...  the black-box tests of that release, against these programs (TESTS=)'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
+	@echo 'make snapshots     rewrite the snapshots of the output of cw-headctl'
+	@echo 'make record-answers  record the answers of real agents for those snapshots (needs root)'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make record-daemons  make real daemons fail in a booted head, and record their journal entries (DAEMONS=)'
 	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
@@ -231,6 +233,12 @@ test-patient:
 test-against-release: setup
 	@$(python) -m compileall -q -j 0 agent build/lib
 	@tests/with-tmp tests/against-release '$(COMMIT)' $(parallel) $(TESTS)
+
+snapshots: quick-setup
+	@$(python) -m tests.ctl.snapshots
+
+record-answers: quick-setup
+	@$(python) -m tests.ctl.snapshots.recorder $(SCENARIOS)
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'

@@ -36,6 +36,8 @@ def run_command(arguments: Namespace) -> ExitStatus:
     # A join speaks of another cluster, and a compromised head could have changed the names.
     if arguments.command != "join" and not vars(arguments).get("compromised"):
         set_head_namer(HeadNamer(agent))
+    else:
+        set_head_namer(str)
     if arguments.head:
         agent = _select_head(arguments, agent)
 

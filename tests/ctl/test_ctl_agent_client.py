@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -15,7 +14,7 @@ import pytest
 
 from agent.base.advice import Command, Message
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, acted, ctl, files, heads_answer, service
+from tests.support.ctl.running import ROOT, THREE, THREE_HEADS, TWO, acted, ctl, files, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -124,20 +123,6 @@ def test_a_head_has_several_names(tmp_path: Path, name: str) -> None:
     assert agent.requests[-1].head == TWO
 
 
-def test_a_failure_on_one_of_all_heads_is_degraded(tmp_path: Path) -> None:
-    with scripted(tmp_path, ANSWERS) as agent:
-        done = ctl(agent.socket, "--all-heads", "services")
-        data = json.loads(ctl(agent.socket, "--all-heads", "services", "--json").stdout)
-    assert done.returncode == ExitStatus.DEGRADED
-    assert [line.split()[:2] for line in done.stdout.splitlines()] == [
-        ["HEAD", "NAME"],
-        ["rack-a", "dnsmasq"],
-        ["rack-b", "chronyd"],
-    ]
-    assert done.stderr.startswith(f"cw-headctl: rack-c: cannot reach head {THREE}: connection refused. On that head")
-    assert (list(data), data[TWO]["ok"], data[THREE]["ok"]) == ([ONE, TWO, THREE], True, False)
-
-
 @pytest.mark.parametrize("odd", [None, [1], [{}]])
 def test_an_unknown_answer_is_an_error_of_that_head(tmp_path: Path, odd: object) -> None:
     answers: Answers = {**ANSWERS, "GET /head/files/trash": lambda request: ok(odd if request.head == TWO else [])}
@@ -156,32 +141,6 @@ def test_a_change_on_all_heads_is_confirmed_and_runs_in_turn(tmp_path: Path) -> 
         assert "POST /head/services" not in agent.routes
         assert ctl(agent.socket, *words, "--yes", "--settle", "0").returncode == 0
     assert [request.head for request in agent.requests if request.route == "POST /head/services"] == [None, TWO, THREE]
-
-
-def test_each_head_has_its_own_part_of_the_plan(tmp_path: Path) -> None:
-    with scripted(tmp_path, ANSWERS) as agent:
-        done = ctl(agent.socket, "files", "rm", "--all-heads", "--yes")
-    assert done.returncode == 0, done.stderr
-    assert f"1 file, 2.0 KiB would go to the trash of head {TWO}" in done.stderr
-    assert "rack-b: Removed x.iso, 2.0 KiB" in done.stdout
-    assert "rack-a: Nothing to remove" in done.stdout
-    assert [request.head for request in agent.requests if request.route == "POST /head/files/remove"] == [TWO]
-
-
-def test_a_token_is_sent_to_other_heads_only(tmp_path: Path) -> None:
-    with scripted(tmp_path, ANSWERS) as agent:
-        done = ctl(agent.socket, "--all-heads", "--token-file", "-", "heads", "ls", stdin="a.b.c\n")
-    assert done.returncode == 0, done.stderr
-    sent = {(request.head, request.authorization) for request in agent.requests if request.route == "GET /heads"}
-    assert sent == {(None, None), (TWO, "Bearer a.b.c"), (THREE, "Bearer a.b.c")}
-
-
-def test_a_missing_token_is_explained(tmp_path: Path) -> None:
-    with scripted(tmp_path, {**ANSWERS, "GET /database/clean": refused(401, "Bearer")}) as agent:
-        done = ctl(agent.socket, "--head", "rack-b", "database", "clean", "--dry-run")
-    assert done.returncode == ExitStatus.DENIED
-    assert "cw-headctl token --lifespan 5min --permissions HeadsRead" in done.stderr
-    assert "--token-file" in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -71,18 +71,6 @@ def changed_heads(agent: Script, route: str = "POST /head/files/remove") -> list
     return [request.head for request in agent.requests if request.route == route]
 
 
-@pytest.mark.parametrize(("answer", "status", "changed"), [("y", 0, [None, TWO]), ("n", 1, [])])
-def test_all_heads_show_one_plan_and_ask_once(tmp_path: Path, answer: str, status: int, changed: list[str]) -> None:
-    answers = with_unused({None: ["a.iso"], TWO: ["b.iso"], THREE: []})
-    with scripted(tmp_path, answers) as agent, at_terminal(agent.socket, "--all-heads", "files", "rm") as session:
-        plan = session.expect("Continue?")
-        assert ("a.iso" in plan, "b.iso" in plan, changed_heads(agent)) == (True, True, [])
-        session.type(f"{answer}\n")
-        assert session.wait() == status
-    assert session.output.count("Continue?") == session.output.count("KIND") == 1
-    assert changed_heads(agent) == changed
-
-
 def test_a_head_does_nothing_that_the_plan_has_not_shown(tmp_path: Path) -> None:
     unused = {None: ["a.iso", "gone.iso"], TWO: ["b.iso"], THREE: []}
     with (

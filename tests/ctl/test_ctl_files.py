@@ -79,22 +79,6 @@ def test_a_removal_is_degraded_if_a_planned_file_stays(tmp_path: Path, filename:
     assert f"Kept {filename}: is in use" in done.stdout
 
 
-def test_only_named_files_are_removed(tmp_path: Path) -> None:
-    kept = [KeptFile("y.iso", "is not in the store")]
-    answers: Answers = {
-        "POST /head/files/remove?dry_run=1": files([FILE], kept),
-        "POST /head/files/remove": files([FILE]),
-    }
-    with scripted(tmp_path, answers) as agent:
-        done = ctl(agent.socket, "files", "rm", "x.iso", "y.iso", "--yes")
-    assert done.returncode == ExitStatus.DEGRADED
-    assert "Not removed: y.iso: is not in the store" in done.stdout
-    assert [request.body for request in agent.requests] == [
-        {"filenames": ["x.iso", "y.iso"]},
-        {"plan": [{"filename": "x.iso", "modified": "-"}]},
-    ]
-
-
 def test_missing_files_hint_at_an_unmounted_store(tmp_path: Path) -> None:
     reference = {"filename": "a.squashfs", "kind": "image", "uid": ONE, "name": "compute", "field": "content.filename"}
     answer = ok([reference], meta={"referenced": 1, "missing": 1, "missing_everywhere": 0})

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from agent.heads.wire import KeptHead, Maintenance
+from agent.heads.wire import KeptHead
 from tests.support.ctl.running import (
     CLUSTER_VIEW,
     ONE,
@@ -83,15 +83,6 @@ def test_heads_that_are_down_are_listed(
     assert text in done.stdout
 
 
-def test_a_head_is_shown_without_its_certificates(tmp_path: Path) -> None:
-    shown = head(ONE, "a", ca_pem="---", heard_by={TWO: 3.0})
-    with scripted(tmp_path, {"GET /head/self": ok({ONE: shown})}) as agent:
-        done = ctl(agent.socket, "heads", "show")
-    assert done.returncode == ExitStatus.OK
-    assert f"{TWO}: 3.0" in done.stdout
-    assert "---" not in done.stdout
-
-
 @pytest.mark.parametrize(
     ("words", "route", "status"),
     [
@@ -120,21 +111,6 @@ def test_heads_are_removed_after_a_confirmation(tmp_path: Path, words: list[str]
     assert (done.returncode, agent.routes[-1]) == (status, route)
     assert THREE in done.stdout
     assert ("it is suspect" in done.stdout) == ("--down" in words)
-
-
-def test_nothing_is_removed_if_no_head_is_down(tmp_path: Path) -> None:
-    with scripted(tmp_path, {"DELETE /heads/down?dry_run=1": evicted([])}) as agent:
-        done = ctl(agent.socket, "heads", "evict", "--down")
-    assert (done.returncode, done.stdout) == (ExitStatus.OK, "No head is down.\n")
-    assert len(agent.requests) == 1
-
-
-def test_a_head_gets_a_maintenance_for_some_time(tmp_path: Path) -> None:
-    route = "PUT /head/self/maintenance"
-    with scripted(tmp_path, {route: ok(Maintenance(ONE, "2026-11-24"))}) as agent:
-        done = ctl(agent.socket, "heads", "maintenance", "self", "--for", "4h")
-    assert done.stdout == f"{ONE} is in maintenance until 2026-11-24\n"
-    assert agent.requests[0].body == {"duration": "4h"}
 
 
 def test_a_ca_with_the_name_of_another_heads_ca_is_not_printed(tmp_path: Path) -> None:

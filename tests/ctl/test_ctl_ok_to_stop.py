@@ -9,20 +9,12 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from tests.support.ctl.earlier_agents import NO_ROUTE
-from tests.support.ctl.running import ONE, TWO, ctl
+from tests.support.ctl.running import ONE, ctl
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 
 YES = ok({"uid": ONE, "ok": True, "obstacle": None, "reason": "it is the only head"})
 NO = ok({"uid": ONE, "ok": False, "obstacle": "last-head", "reason": "no other head is up"})
 ROUTE = "GET /head/self/ok-to-stop"
-
-
-def test_exit_status_is_the_answer(tmp_path: Path) -> None:
-    with scripted(tmp_path, {ROUTE: YES, f"GET /head/{TWO}/ok-to-stop": NO}) as agent:
-        yes, no = ctl(agent.socket, "heads", "ok-to-stop"), ctl(agent.socket, "heads", "ok-to-stop", TWO)
-    assert (yes.returncode, yes.stdout) == (ExitStatus.OK, f"{ONE} may be stopped: it is the only head.\n")
-    assert no.returncode == ExitStatus.DEGRADED
-    assert "must keep running: no other head is up" in no.stdout
 
 
 def test_wait_outlasts_a_refusal_and_an_agent_that_is_not_ready(tmp_path: Path) -> None:

@@ -137,15 +137,6 @@ def test_the_status_shows_the_decision_about_restarts(tmp_path: Path, *, is_old:
     assert {"name=dns", "restarts=2", "attempted=yes", "conflicts=x.service"} <= {*fields.stdout.splitlines()}
 
 
-def test_a_pause_is_for_named_services_or_all(tmp_path: Path) -> None:
-    with scripted(tmp_path, {"POST /head/services/pause": ok({"*": "2026-11-24"})}) as agent:
-        done = ctl(agent.socket, "services", "pause", "--all", "--for", "2h")
-        unclear = ctl(agent.socket, "services", "pause", "--for", "2h")
-    assert done.stdout.splitlines()[1].split() == ["all", "services", "2026-11-24"]
-    assert unclear.returncode == ExitStatus.USAGE
-    assert [request.body for request in agent.requests] == [{"duration": "2h", "services": []}]
-
-
 @pytest.mark.parametrize(("active_state", "state", "status"), [("active", "ready", 0), ("activating", "starting", 3)])
 def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, active_state, state, status) -> None:
     details = details_of_0_2(service_details(service("dns", active_state=active_state)))

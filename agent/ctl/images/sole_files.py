@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 from agent.base.advice import Message, Part, Text, ctl, head
@@ -57,7 +58,7 @@ def _describe(name: Part, sole: SoleFiles, advice: Text) -> list[Line]:
     if not sole.answered:
         known = "It has never reported its files to this head."
         if sole.as_of:
-            age = max(0.0, (datetime.now(UTC) - datetime.fromisoformat(sole.as_of)).total_seconds())
+            age = max(0.0, time.time() - datetime.fromisoformat(sole.as_of).timestamp())
             known = f"It last reported its files {format_duration(age)} ago."
         lines.append(Message("{} could not be asked. {}", name, known))
     if sole.total:

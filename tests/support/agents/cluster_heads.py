@@ -138,11 +138,13 @@ async def form_cluster(*heads: ClusterHead) -> None:
 
 
 @contextlib.asynccontextmanager
-async def cluster_heads(directory: Path, number: int) -> AsyncIterator[list[ClusterHead]]:
+async def cluster_heads(
+    directory: Path, number: int, kind: type[ClusterHead] = ClusterHead
+) -> AsyncIterator[list[ClusterHead]]:
     """So many single heads that run. At the end their agents stop in order, and their etcds are killed."""
     addresses = [f"10.0.0.{n}" for n in range(1, number + 1)]
     with private_network(addresses):
-        heads = [ClusterHead(directory, n, addresses) for n in range(1, number + 1)]
+        heads = [kind(directory, n, addresses) for n in range(1, number + 1)]
         try:
             async with asyncio.TaskGroup() as group:
                 for head in heads:

@@ -159,7 +159,7 @@ class LocalHead(AgentClient):
         async with AsyncExitStack() as stack:
             stack.enter_context(self.listener)
             runtime = build_runtime(self.live, stack, self.end.set)
-            self.units = _Units(runtime.disks, self.etcd)
+            self.units = self.make_units(runtime.disks)
             runtime = structs.replace(runtime, clock=self.clock, units=self.units)
             if self._records is not None:
                 runtime = structs.replace(runtime, open_sqlite=lambda *_: contextlib.nullcontext(self._records))
@@ -181,6 +181,10 @@ class LocalHead(AgentClient):
                 async with run_server(self.agent.api, sockets, self.agent.tls.listener_context, lambda: 0.0):
                     yield self
             background.stop()
+
+    def make_units(self, disks: Disks) -> SystemdUnitManager:
+        """Return the systemd of one run of the agent."""
+        return _Units(disks, self.etcd)
 
     def _hear(self, beat: HeartbeatMessage) -> None:
         self.beats.append(beat)
