@@ -7,10 +7,10 @@ import os
 import signal
 import sys
 
-from agent.ctl.display.json_output import asks_for_json, print_failure
+from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
+from agent.ctl.display.errors import CliError, ExitStatus
+from agent.ctl.display.json_output import print_failure
 from agent.ctl.display.output import discard_output, print_error, print_warning
-from agent.ctl.parser import UsageExit, parse_arguments
-from agent.ctl.result import CliError, ExitStatus
 from agent.log.sanitize import sanitize_uncaught_exceptions
 
 _OBJECTS_PER_COLLECTION = 100_000
@@ -20,14 +20,14 @@ _OBJECTS_PER_COLLECTION = 100_000
 def main(words: list[str]) -> int:
     """Run a command and return its exit status."""
     if "_ARGCOMPLETE" in os.environ:  # A shell asks for completions.
-        from agent.ctl.completion import complete  # argcomplete would slow down every command.
+        from agent.ctl.cli.completion import complete  # argcomplete would slow down every command.
 
         complete()
     try:
         arguments = parse_arguments(words)
         for warning in arguments.warnings:
             print_warning(warning)
-        from agent.ctl.dispatch import run_command  # The help needs no HTTP client.
+        from agent.ctl.cli.dispatch import run_command  # The help needs no HTTP client.
 
         return run_command(arguments)
     except CliError as err:

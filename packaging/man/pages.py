@@ -20,10 +20,11 @@ from agent import __main__ as daemon  # From this checkout, whatever the current
 from agent import __version__
 from agent.base.argparse_internals import is_subparsers, list_actions
 from agent.config.sections import REPEATED, SECTIONS, keys
-from agent.ctl.command_tree import EXIT_STATUSES, GROUPS, name_of, synonyms_of, walk
-from agent.ctl.examples import EXAMPLES
-from agent.ctl.help import common_options, own_arguments
-from agent.ctl.parser import build_parser
+from agent.ctl.cli.command_tree import EXIT_STATUSES, GROUPS, synonyms_of, walk
+from agent.ctl.cli.examples import EXAMPLES
+from agent.ctl.cli.help import common_options, own_arguments
+from agent.ctl.cli.parser import build_parser
+from agent.ctl.commands.shared.declaration import name_of
 
 CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
 DOCUMENTS = "/usr/share/doc/clusterware-head-agent/docs/"

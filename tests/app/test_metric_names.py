@@ -10,7 +10,7 @@ import pytest
 
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops
-from agent.ctl.parser import parse_arguments
+from agent.ctl.cli.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
 from agent.web.exposition import collect_metrics, encode_metrics
 from tests.app.metrics_snapshot import HEADS, UNITS, all_sources

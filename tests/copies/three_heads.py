@@ -19,7 +19,7 @@ from agent.app.build import AgentComponents
 from agent.config.mode import DEV_MARKER
 from agent.config.values import DiskShare
 from agent.copies.build import Copies
-from agent.ctl.agent_client import AgentEndpoint, send_request
+from agent.ctl.client.connection import AgentEndpoint, send_request
 from agent.peers.event_loop import EventLoop
 from agent.records.sqlite.store import SqliteStore
 from tests.support.agents.local_head import LocalHead

@@ -11,8 +11,8 @@ from argparse import Namespace
 
 import pytest
 
-from agent.ctl.command_tree import COMMANDS
-from agent.ctl.parser import build_parser, walk
+from agent.ctl.cli.command_tree import COMMANDS, walk
+from agent.ctl.cli.parser import build_parser
 from tests.support.ctl.running import ROOT
 
 PARSER = build_parser()

@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.host.applied_config import load_config
-from agent.ctl.result import CliError, ExitStatus
 
 NOBODY = 65534
 

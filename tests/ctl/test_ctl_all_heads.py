@@ -9,23 +9,25 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.all_heads import merge_results
+from agent.ctl.cli.merged_result import merge_results
+from agent.ctl.display.blocks import Table
+from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.output import format_result
-from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.display.result import AnyResult, Result
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, files, heads_answer
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, in_turn, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
-FINE = CommandResult([1], ("name",), [("x",)], ["A line."])
-DEGRADED = CommandResult([], exit_status=ExitStatus.DEGRADED)
+FINE = Result("x", lambda name: [Table(("name",), [(name,)]), "A line."], json=[1])
+DEGRADED = Result([], list, json=[], exit_status=ExitStatus.DEGRADED)
 GONE, DENIED = CliError("no", ExitStatus.UNREACHABLE), CliError("no", ExitStatus.DENIED)
 
 
 def test_merged_rows_and_lines_name_their_head() -> None:
     merged = merge_results({ONE: FINE, TWO: GONE}, {ONE: "a", TWO: "b"})
     assert format_result(merged, io.StringIO()) == ["HEAD  NAME", "a     x", "a: A line."]
-    assert merged.data == {
+    assert merged.json == {
         ONE: {"ok": True, "data": [1], "changed": False},
         TWO: {"ok": False, "error": "no", "code": "unreachable", "exit_status": 4, "changed": False},
     }
@@ -41,13 +43,13 @@ def test_merged_rows_and_lines_name_their_head() -> None:
         ([GONE, DENIED], ExitStatus.FAILED),
     ],
 )
-def test_a_partial_failure_is_degraded(results: list[CommandResult | CliError], status: ExitStatus) -> None:
+def test_a_partial_failure_is_degraded(results: list[AnyResult | CliError], status: ExitStatus) -> None:
     merged = merge_results(dict(zip("ab", results, strict=True)), {"a": "a", "b": "b"})
     assert merged.exit_status is status
 
 
 def test_the_first_head_may_have_no_table() -> None:
-    assert merge_results({ONE: DEGRADED, TWO: FINE}, {ONE: "a", TWO: "b"}).columns == ("head", "name")
+    assert merge_results({ONE: DEGRADED, TWO: FINE}, {ONE: "a", TWO: "b"}).for_pipe()[0].columns == ("head", "name")
 
 
 def stored(name: str) -> dict[str, object]:

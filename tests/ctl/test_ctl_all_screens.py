@@ -12,8 +12,9 @@ import pytest
 from rich.cells import cell_len
 
 from agent.base.shell import shell_quote
-from agent.ctl.parser import build_parser, walk
-from agent.ctl.watch import WATCHABLE
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser
+from agent.ctl.cli.watch import WATCHABLE
 from tests.support.agents.daemon import UID, Daemon, configure, started
 from tests.support.ctl.running import ctl
 from tests.support.ctl.terminal import on_screen

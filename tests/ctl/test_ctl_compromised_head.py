@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import Done, ctl, head, heads_answer, no_sole_files
 from tests.support.ctl.scripted_agent import Answers, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal

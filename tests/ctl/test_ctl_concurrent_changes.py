@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.copies.wire import CopyState, JobStatus, Outcome
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.images.wire import ImageUsage, ImageUser, PruneResult, Rollback
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, ctl, head, heads_answer

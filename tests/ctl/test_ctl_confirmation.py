@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.cluster.wire import LeaveResult, RecoveryPlan
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.database.wire import (
     CleanAction,
     CleanPlan,

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cluster.wire import RecoveryPlan
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.heads.wire import KeptHead
 from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, heads_answer, trash

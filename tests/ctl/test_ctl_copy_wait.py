@@ -5,10 +5,10 @@ import json
 import pytest
 
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
-from agent.ctl.agent_client import AgentEndpoint
-from agent.ctl.images.copy_wait import count_copies, wait_for_copies
-from agent.ctl.images.objects import IMAGE, ReceivedObject
-from agent.ctl.result import CliError
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.objects.copy_wait import count_copies, wait_for_copies
+from agent.ctl.commands.objects.objects import IMAGE, ReceivedObject
+from agent.ctl.display.errors import CliError
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, scripted

@@ -9,7 +9,7 @@ from tests.support.ctl.running import ROOT
 
 RACE = """
 import sys, threading, msgspec
-from agent.ctl.agent_client import decode
+from agent.ctl.client.api import decode
 
 sys.setswitchinterval(1e-6)
 names = [f"field{number}" for number in range(20)]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import to_builtins
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.doctor.finding import warning
 from tests.support.agents.daemon import ROOT, configure
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, doctor_report, heads_answer

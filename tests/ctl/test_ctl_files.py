@@ -11,7 +11,7 @@ from msgspec.json import encode
 from msgspec.structs import replace
 
 from agent.base import advice
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.files.wire import KeptFile, StoredFile, TrashEntry
 from tests.support.ctl.running import ONE, ctl, files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, scripted

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.heads.wire import KeptHead
 from tests.support.ctl.running import (
     CLUSTER_VIEW,

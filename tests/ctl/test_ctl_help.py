@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from agent.ctl.command_tree import COMMANDS, subcommands, walk
-from agent.ctl.dispatch import check_options
-from agent.ctl.examples import EXAMPLES
-from agent.ctl.parser import build_parser, parse_arguments
-from agent.ctl.result import CliError
-from agent.ctl.watch import check_watchable
+from agent.ctl.cli.command_tree import COMMANDS, subcommands, walk
+from agent.ctl.cli.dispatch import check_options
+from agent.ctl.cli.examples import EXAMPLES
+from agent.ctl.cli.parser import build_parser, parse_arguments
+from agent.ctl.cli.watch import check_watchable
+from agent.ctl.display.errors import CliError
 from tests.support.ctl.running import ctl
 
 PARSERS = {parser.prog.removeprefix("cw-headctl "): parser for parser in walk(build_parser())}
@@ -59,7 +59,7 @@ def test_the_program_alone_shows_the_commands_and_fails(capsys, words):
 def test_the_help_of_a_command_has_examples_that_work(command):
     text = PARSERS[command].format_help()
     examples = re.findall(r"^  (?:\S.*\| )?(sudo )?cw-headctl (.*)", text.replace("\\\n", ""), re.M)
-    assert examples, "add one to agent/ctl/examples.py"
+    assert examples, "add one to agent/ctl/cli/examples.py"
     assert max(map(len, text.splitlines())) <= 80
     for sudo, words in examples:
         arguments = parse_arguments(shlex.split(words.partition(" > ")[0]))

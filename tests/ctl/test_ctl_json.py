@@ -8,9 +8,10 @@ import json
 
 import pytest
 
-from agent.ctl.parser import build_parser, walk
-from agent.ctl.result import ExitStatus
-from agent.ctl.watch import WATCHABLE
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser
+from agent.ctl.cli.watch import WATCHABLE
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, restarting, scripted
 
@@ -27,10 +28,10 @@ def failure(done, status):
 
 
 def returned_results(function):
-    """Yield each CommandResult(...) that a function returns, itself or through another function."""
+    """Yield each Result(...) that a function returns, itself or through another function."""
     for node in ast.walk(ast.parse(inspect.getsource(function))):
         if isinstance(node, ast.Return) and isinstance(call := node.value, ast.Call) and hasattr(call.func, "id"):
-            if call.func.id == "CommandResult":
+            if call.func.id in ("Result", "CommandResult"):
                 yield call
             elif inspect.isfunction(other := function.__globals__.get(call.func.id)):
                 yield from returned_results(other)

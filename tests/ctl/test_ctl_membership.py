@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.cluster.wire import JoinResult, LeaveResult, RecoveryPlan, RecoveryResult, Step
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.records.wire import Backup
 from agent.tokens.wire import Token
 from tests.support.ctl.earlier_agents import NO_ROUTE

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.images.wire import FileInStore
 from tests.support.ctl.running import ctl
 from tests.support.ctl.scripted_agent import Answers, Request, Script, in_turn, ok, refused, restarting, scripted

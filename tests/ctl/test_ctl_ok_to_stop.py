@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, ctl
 from tests.support.ctl.scripted_agent import ok, refused, scripted

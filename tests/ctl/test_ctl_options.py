@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from agent.__main__ import main as daemon_main
-from agent.ctl.command_tree import name_of
-from agent.ctl.parser import build_parser, parse_arguments, walk
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser, parse_arguments
+from agent.ctl.commands.shared.declaration import name_of
 from tests.support.ctl.running import ctl
 
 ROOT_PARSER = build_parser()

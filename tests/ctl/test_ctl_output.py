@@ -8,10 +8,11 @@ import pytest
 
 from agent.base.advice import Message, Text, command, ctl, head, moment
 from agent.base.formatting import format_bytes
+from agent.ctl.display.blocks import Extra, Labelled, Prose, Table, Verbatim, age
+from agent.ctl.display.formats import format_age
 from agent.ctl.display.output import format_result
+from agent.ctl.display.result import notice
 from agent.ctl.display.terminal import Terminal
-from agent.ctl.result import CommandResult
-from agent.ctl.screen import Extra, Labelled, Prose, Table, Verbatim, age, format_age
 
 HOSTILE = "a\x1b[2Jb\x9b31mc\x07\u202ed\nx"
 NOON, NOW = "2026-01-01T12:00:00.000Z", 1767268800.0
@@ -19,7 +20,7 @@ NOON, NOW = "2026-01-01T12:00:00.000Z", 1767268800.0
 
 def test_a_pipe_gets_whole_cells_and_times(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "10")
-    result = CommandResult(None, ("name", Extra("since")), [("a", age(NOON)), ("longer", None)], ["Sum."])
+    result = notice(Table(("name", Extra("since")), [("a", age(NOON)), ("longer", None)]), "Sum.")
     assert format_result(result, io.StringIO()) == ["NAME    SINCE", f"a       {NOON}", "longer  -", "Sum."]
 
 
@@ -127,8 +128,8 @@ def test_a_description_is_only_wrapped() -> None:
 def test_text_of_users_stays_text() -> None:
     text = f"[red]:smile:[/] {HOSTILE}"
     shown = "[red]:smile:[/] a?[2Jb?31mc??d?x"
-    result = CommandResult(None, ("name", Prose("why")), [(text, text)], [text])
-    screen = Terminal(80, NOW).render([Table(result.columns, result.rows), text])
+    result = notice(Table(("name", Prose("why")), [(text, text)]), text)
+    screen = Terminal(80, NOW).render(result.for_terminal())
     assert screen[1:] == format_result(result, io.StringIO())[1:] == [f"{shown}  {shown}", shown]
 
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from agent import __version__
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import ONE, THREE_HEADS, TWO, acted, ctl, heads_answer, service
 from tests.support.ctl.scripted_agent import ok, refused, restarting, scripted
 

@@ -6,7 +6,8 @@ import inspect
 
 import pytest
 
-from agent.ctl.parser import build_parser, parse_arguments, walk
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser, parse_arguments
 from tests.ctl.json_shapes import documented_shapes
 
 COMMANDS = {parser.prog.removeprefix("cw-headctl "): parser for parser in walk(build_parser())}

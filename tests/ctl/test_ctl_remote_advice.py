@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.advice import Message, command, ctl
-from agent.ctl.remote_advice import direct_to_head
+from agent.ctl.cli.remote_advice import direct_to_head
 from tests.support.ctl import running as support
 from tests.support.ctl.running import THREE_HEADS, TWO, files, heads_answer
 from tests.support.ctl.scripted_agent import refused, scripted

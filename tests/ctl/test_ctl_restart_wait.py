@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.agent_client import AgentEndpoint, wait_for_restart
-from agent.ctl.result import CliError
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.restart_wait import wait_for_restart
+from agent.ctl.display.errors import CliError
 from tests.support.ctl.running import THREE_HEADS, heads_answer
 from tests.support.ctl.scripted_agent import Envelope, in_turn, ok, restarting, scripted
 

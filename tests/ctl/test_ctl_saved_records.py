@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.agents.local_head import LocalHead
 from tests.support.ctl.running import ctl
 from tests.support.ctl.scripted_agent import ok, scripted

@@ -13,7 +13,7 @@ from msgspec import to_builtins
 
 from agent import __version__
 from agent.config.mode import DEV_MARKER, SystemdAccess
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service
 from agent.systemd.units import Unit

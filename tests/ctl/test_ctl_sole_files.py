@@ -10,10 +10,10 @@ import pytest
 
 from agent.base.formatting import rfc3339
 from agent.cluster.wire import LeaveResult
-from agent.ctl.agent_client import AgentEndpoint
-from agent.ctl.images.sole_files import describe_sole_files, request_sole_files
-from agent.ctl.result import CliError, ExitStatus
-from agent.ctl.screen import in_pipe
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.shared.sole_files import describe_sole_files, request_sole_files
+from agent.ctl.display.blocks import in_pipe
+from agent.ctl.display.errors import CliError, ExitStatus
 from agent.heads.sole_files import SoleFiles
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ctl, down_head, evicted

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.ctl.running import ROOT
 
-SLOW = {"agent.config.sections", "agent.ctl.help", "agent.ctl.dev_logs", "rich", "asyncio", "shutil"}
+SLOW = {"agent.config.sections", "agent.ctl.cli.help", "agent.ctl.commands.logs.dev_log", "rich", "asyncio", "shutil"}
 PROGRAM = """
 import sys
 before = set(sys.modules)
@@ -23,5 +23,5 @@ print(*sys.modules.keys() - before)
 def test_a_command_does_not_load_other_commands_or_slow_modules(words):
     argv = [sys.executable, "-c", PROGRAM, *words.split()]
     loaded = set(subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split())
-    groups = {name.rpartition(".")[2] for name in loaded if name.startswith("agent.ctl.commands.")}
-    assert (groups - {"compat"}, loaded & SLOW) == ({words.split()[0]}, set())
+    groups = {name.split(".")[3] for name in loaded if name.startswith("agent.ctl.commands.")}
+    assert (groups - {"shared"}, loaded & SLOW) == ({words.split()[0]}, set())

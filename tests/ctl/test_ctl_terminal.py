@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import FAILED_UNIT, ROOT, down_head, evicted, files, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
@@ -59,7 +59,7 @@ def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
 @pytest.mark.parametrize("terminal", ["xterm", "dumb"])
 def test_a_transfer_shows_its_bytes_on_one_line(terminal: str) -> None:
     program = (
-        "from agent.ctl.progress import show_transfer\n"
+        "from agent.ctl.display.progress import show_transfer\n"
         "with show_transfer('upload [red]:smile:\\x07' + 'x' * 90, 2**31) as transfer: transfer.advance(2**30)"
     )
     screen, side = pty.openpty()

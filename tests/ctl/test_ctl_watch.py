@@ -12,8 +12,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from agent.ctl.parser import build_parser, parse_arguments, walk
-from agent.ctl.watch import WATCHABLE
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser, parse_arguments
+from agent.ctl.cli.watch import WATCHABLE
 from tests.support.ctl.running import FAILED_UNIT, ONE, ROOT, THREE_HEADS, ctl, heads_answer, service
 from tests.support.ctl.scripted_agent import ok, scripted
 

@@ -7,7 +7,7 @@ import signal
 import pytest
 import pytest_asyncio
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.ctl.json_shapes import documented_shapes, find_mismatches
 from tests.support.agents.daemon import configure, started
 from tests.support.ctl.running import ctl

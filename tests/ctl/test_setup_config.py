@@ -11,15 +11,18 @@ import pytest
 
 from agent.config import load
 from agent.ctl.commands.config import replace_file
-from agent.ctl.commands.setup import _edit_config
-from agent.ctl.result import CliError
+from agent.ctl.commands.setup.options import _edit_config
+from agent.ctl.display.errors import CliError
+from agent.ctl.display.interaction import Display
 from tests.support.ctl.running import ONE, TWO
 
 
 def edit(directory: Path, *, yes: bool = False, **options: str) -> str:
     unset = dict.fromkeys(("uid", "store", "boot", "services", "platform_url"))
     text = f"[head]\nuid = {ONE}\n[state]\ndirectory = {directory}\n[services]\npatterns = httpd\n"
-    return _edit_config(Namespace(yes=yes, **unset | options), directory / "head-agent.ini", text, {})[0]
+    return _edit_config(
+        Namespace(yes=yes, display=Display(assume_yes=yes), **unset | options), directory / "head-agent.ini", text, {}
+    )[0]
 
 
 @pytest.fixture(autouse=True)

@@ -33,8 +33,9 @@ from argparse import Namespace
 from pathlib import Path
 import argcomplete.shell_integration, encodings.utf_8_sig  # The chroot has no modules for a late import.
 from agent.config import load
-from agent.ctl.agent_client import AgentEndpoint
-from agent.ctl.commands import setup
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.setup import options as setup
+from agent.ctl.display.interaction import Display
 from agent.ctl.host import pip_setup, storage_directories
 
 def record_commands():
@@ -51,14 +52,16 @@ def record_commands():
 def set_up_until_restart():
     record_commands()
     unset = dict.fromkeys(setup._OPTION_KEYS)
-    setup._set_up(Namespace(yes=True, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
+    display = Display(assume_yes=True)
+    setup._set_up(Namespace(yes=True, display=display, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
 
 def create():
     storage_directories.create_directories(load(Path("{CONFIG}"), dict()))
 
 def remove(**options):
     unset = dict.fromkeys(setup._OPTION_KEYS)
-    setup.setup(Namespace(remove=True, config="{CONFIG}", **unset | options))
+    display = Display(assume_yes=options.get("yes", False))
+    setup.setup(Namespace(remove=True, display=display, config="{CONFIG}", **unset | options))
 
 def prepare(boot, store):
     user = Namespace(pw_uid={AGENT_UID}, pw_gid={AGENT_UID})

@@ -9,7 +9,8 @@ from agent.base.endpoint import Endpoint
 from tests.support.agents.daemon import ROOT
 
 MISTAKES = """\
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.api import request
 from agent.database.wire import CLEAN, LIST_BACKUPS, CleanRequest, CleanResult
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.ctl.agent_client import AgentEndpoint, send_request
+from agent.ctl.client.connection import AgentEndpoint, send_request
 from tests.demo import samples
 from tests.support.heads.head import wait_for
 

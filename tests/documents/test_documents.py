@@ -10,7 +10,8 @@ import pytest
 
 from agent.__main__ import build_parser as daemon
 from agent.base.errors import AgentError
-from agent.ctl.parser import build_parser, parse_arguments, walk
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser, parse_arguments
 from agent.web.router import API_PREFIX
 from tests.support.documents import DOCUMENTS, MESSAGES, ROOT, Said, advice, anchors, code, commands, links
 from tests.support.web.routes import ROUTES

@@ -12,7 +12,8 @@ import pytest
 
 from agent.__main__ import build_parser as daemon
 from agent.config.sections import SECTIONS, keys
-from agent.ctl.parser import build_parser, walk
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser
 
 ROOT = Path(__file__).parents[2]
 NAMES = ("clusterware-head-agent.8", "cw-headctl.8", "head-agent.ini.5")

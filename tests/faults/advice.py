@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 import subprocess
 
-from agent.ctl.commands.logs import journalctl_command
-from agent.ctl.parser import parse_arguments
-from agent.ctl.result import ExitStatus
-from agent.ctl.watch import WATCHABLE
+from agent.ctl.cli.parser import parse_arguments
+from agent.ctl.cli.watch import WATCHABLE
+from agent.ctl.commands.logs.options import journalctl_command
+from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import ctl
 
 _READING_PROGRAMS = ("df", "findmnt", "ls", "namei")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from agent.ctl.result import ExitStatus
+from agent.ctl.display.errors import ExitStatus
 from tests.support.agents.local_head import LocalHead
 from tests.support.agents.local_platform import local_platform
 from tests.support.fakes.platform_server import from_objects

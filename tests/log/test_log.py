@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.ctl.command_journal import CommandJournal
+from agent.ctl.host.command_journal import CommandJournal
 from agent.log.journald import build_fields, encode_datagram
 from agent.log.message_ids import MESSAGE_IDS
 

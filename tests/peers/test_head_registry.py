@@ -7,7 +7,7 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.ctl.head_lookup import select_head
+from agent.ctl.client.head_lookup import select_head
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put

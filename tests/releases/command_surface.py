@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import inspect
 import re
 from collections.abc import Iterator
 
 import agent.__main__
-import agent.ctl.parser
+import agent.ctl.__main__
 
 _HEAD_OPTIONS = {"all heads": ("--head", "--all-heads"), "one head": ("--head",)}
 
@@ -32,6 +33,7 @@ def parser_lines(parser: argparse.ArgumentParser, name: str, common: frozenset[s
 
 
 if __name__ == "__main__":
-    for program in (agent.__main__.build_parser(), agent.ctl.parser.build_parser()):
+    ctl_parser = inspect.getmodule(agent.ctl.__main__.parse_arguments)  # Its place differs between releases.
+    for program in (agent.__main__.build_parser(), ctl_parser.build_parser()):
         print(*parser_lines(program, program.prog), sep="\n")
         print(*(f"{program.prog} exit {status}" for status in re.findall(r"\b\d+\b", program.epilog)), sep="\n")

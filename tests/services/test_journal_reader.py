@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.ctl.services.logs import format_entry
+from agent.ctl.commands.services.logs import format_entry
 from agent.services.journal.reader import parse_entry
 
 

@@ -1,1 +1,1 @@
-"""The commands of cw-headctl: one module for each name in `agent.ctl.command_tree.COMMANDS`."""
+"""A module for each command, or a package whose `options.py` declares it."""

@@ -7,14 +7,18 @@ from argparse import ArgumentParser, Namespace
 
 from agent.base.advice import Message, Text, ctl
 from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState
-from agent.ctl.agent_client import AgentEndpoint, decode, get_cluster_info, request, wait_for_restart
-from agent.ctl.commands.token import read_ca_sha256
-from agent.ctl.head_lookup import with_witnesses
-from agent.ctl.parser import add_command, add_subcommands, set_command
-from agent.ctl.progress import show_progress
-from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
-from agent.ctl.screen import Verbatim
-from agent.ctl.services.compat import is_old_version
+from agent.ctl.client.agent_info import get_cluster_info
+from agent.ctl.client.api import decode, request
+from agent.ctl.client.compat import is_old_version
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.head_lookup import Roster
+from agent.ctl.client.progress import show_progress
+from agent.ctl.client.restart_wait import wait_for_restart
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.membership import read_ca_sha256
+from agent.ctl.display.blocks import Verbatim
+from agent.ctl.display.errors import CliError, ExitStatus, after_changes
 from agent.heads.wire import LIST_HEADS, HeadSummary
 
 ROTATION_TIMEOUT = 120.0
@@ -36,7 +40,7 @@ def show_cas(arguments: Namespace) -> CommandResult:
     from agent.tls.ca_certificates import select_trusted_cas  # cryptography would slow down each shell completion.
 
     reply = request(arguments.agent, LIST_HEADS, doing="read the CAs of the heads")
-    heads = decode(with_witnesses(reply.envelope), dict[str, HeadSummary])
+    heads = decode(Roster(reply).members, dict[str, HeadSummary])
     trusted = select_trusted_cas((uid, head.ca_pem or "") for uid, head in heads.items())
     cas = [ca.strip() for ca in sorted(trusted)]
     return CommandResult(cas, lines=[Verbatim(line) for line in "\n".join(cas).splitlines()])

@@ -25,9 +25,15 @@ from agent.config import Config, ConfigError, load, system_files
 from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues, render_auto
 from agent.config.description import Setting, describe
 from agent.config.loader import find_auto_keys, read_auto, read_text
-from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
-from agent.ctl.command_journal import CommandJournal
-from agent.ctl.findings import read_findings
+from agent.ctl.client.agent_info import get_doctor_report
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.findings import read_findings
+from agent.ctl.commands.shared.options import DEFAULT_CONFIG, add_config_option
+from agent.ctl.display.blocks import Labelled, Line, Table, Variant, Verbatim
+from agent.ctl.display.errors import CliError, after_changes, degraded_if
 from agent.ctl.host import host_settings, pip_setup, storage_directories
 from agent.ctl.host.applied_config import (
     describe_differences,
@@ -36,9 +42,7 @@ from agent.ctl.host.applied_config import (
     load_config,
     primary_unit_names,
 )
-from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
-from agent.ctl.screen import Labelled, Line, Table, Variant, Verbatim
+from agent.ctl.host.command_journal import CommandJournal
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 log = CommandJournal()
@@ -121,6 +125,8 @@ def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[Text]:
 
 def check(arguments: Namespace) -> CommandResult:
     """Check the configuration. Degraded if it is not applied."""
+    if arguments.dev_directory:
+        return _check_dev(arguments)
     config = load_config(Path(arguments.config))
     todo: list[Text] = [*describe_differences(config)]
     if todo:
@@ -134,6 +140,18 @@ def check(arguments: Namespace) -> CommandResult:
         *format_warnings(config),
     ]
     return CommandResult(data, lines=lines, exit_status=degraded_if(todo))
+
+
+def _check_dev(arguments: Namespace) -> CommandResult:
+    """Check the configuration of an agent with --dev. There are no files of root that depend on it."""
+    try:
+        config = load(Path(arguments.config), {})
+    except ConfigError as err:
+        raise CliError(str(err)) from None
+    uid = config.head.uid
+    data = {"config": arguments.config, "uid": uid, "todo": []}
+    lines = [f"Configuration OK: {arguments.config}. This head is {uid}", *format_warnings(config)]
+    return CommandResult(data, lines=lines)
 
 
 def apply(arguments: Namespace) -> CommandResult:

@@ -9,13 +9,18 @@ from typing import Any
 
 from agent.base.advice import Command, Message, ctl
 from agent.base.basic_endpoints import LIST_MISSING, LIST_UNUSED, SEARCH_PROGRESS
-from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
-from agent.ctl.findings import format_findings, read_findings, summarize
+from agent.ctl.client.agent_info import get_doctor_report
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.failures import DOCTOR_HINT
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import set_command
+from agent.ctl.commands.shared.findings import format_findings, read_findings, summarize
+from agent.ctl.commands.shared.options import add_config_option
+from agent.ctl.display.blocks import Variant
+from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.host.host_checks import run_host_checks
 from agent.ctl.host.host_findings import hung_agent_hint
-from agent.ctl.parser import add_config_option, set_command
-from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.screen import Variant
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,
     OPEN_FILES_CHECK,

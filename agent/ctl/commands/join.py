@@ -9,14 +9,16 @@ from agent.base.advice import Message, ctl
 from agent.base.forms import normalize_url
 from agent.base.options import SECRET_METAVAR
 from agent.cluster.wire import ABORT_JOIN, JOIN, JOIN_PROGRESS, JoinBody
-from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
+from agent.ctl.client.agent_info import get_cluster_info
+from agent.ctl.client.api import request
+from agent.ctl.client.progress import show_progress
+from agent.ctl.client.restart_wait import wait_for_restart
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import set_command
+from agent.ctl.commands.shared.membership import JOIN_TIMEOUT
+from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.output import eprint
-from agent.ctl.parser import set_command
-from agent.ctl.progress import show_progress
-from agent.ctl.result import CliError, CommandResult, ExitStatus
 
-JOIN_TIMEOUT = 600.0
-"""Seconds for a join or a leave: etcd may have to copy its data first."""
 _DEFAULT_PORT = 52390
 
 

@@ -13,12 +13,15 @@ from pathlib import Path
 
 from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
-from agent.ctl.agent_client import DOCTOR_TIMEOUT, AgentEndpoint, request
+from agent.ctl.client.agent_info import DOCTOR_TIMEOUT
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.doctor import run_doctor
-from agent.ctl.display.output import sort_heads
-from agent.ctl.parser import add_config_option, set_command
-from agent.ctl.result import CliError, CommandResult, degraded_if
-from agent.ctl.screen import in_pipe
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import set_command
+from agent.ctl.commands.shared.options import add_config_option
+from agent.ctl.display.blocks import in_pipe
+from agent.ctl.display.errors import CliError, degraded_if
 from agent.doctor import support_data
 from agent.doctor.wire import COLLECT_SUPPORT_FILES
 from agent.heads.wire import LIST_HEADS
@@ -54,7 +57,7 @@ def write_report(arguments: Namespace) -> CommandResult:
         todo = Message("Name another file, such as: {}", ctl("report", "/run/report.tar.gz", root=True))
         raise CliError(Message("cannot write {}: {}. {}", path, err.strerror, todo)) from None
     data = {"file": path, "bytes": size, "heads": {head: {"files": files, "missing": why} for head, files, why in rows}}
-    rows = sort_heads(arguments, rows, lambda row: row[0])
+    rows = arguments.display.sort_heads(rows, lambda row: row[0])
     lines = [
         f"Wrote {path}, {format_bytes(size)}.",
         "Tokens, keys and passwords are masked. Review the files before you send them.",

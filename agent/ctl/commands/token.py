@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import hashlib
-import ssl
-import sys
-from argparse import ArgumentParser, Namespace
-from typing import Any
+from argparse import ArgumentParser
 
 from agent.base.advice import Message, command, ctl
 from agent.base.options import CommaList
-from agent.cluster.wire import FORM_CLUSTER
-from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
-from agent.ctl.display.output import confirm, eprint
-from agent.ctl.parser import add_command, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
-from agent.ctl.screen import Line, Prose, Verbatim, age
+from agent.ctl.client.agent_info import get_cluster_info
+from agent.ctl.client.api import request
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.membership import form_cluster, read_ca_sha256
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.blocks import Line, Prose, Verbatim, age
+from agent.ctl.display.errors import CliError, ExitStatus, after_changes
 from agent.heads.wire import SHOW_HEAD
 from agent.tokens.token_id import read_token_id
 from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, TokenRequest
@@ -43,7 +41,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
 
 
-def make_token(arguments: Namespace) -> CommandResult:
+def make_token(arguments: Arguments) -> CommandResult:
     """Make a token and print it, and nothing else, so that a script can capture it."""
     if arguments.join:
         info = get_cluster_info(arguments.agent, _JOIN_COMMAND)
@@ -65,7 +63,7 @@ def make_token(arguments: Namespace) -> CommandResult:
     return CommandResult(reply.raw_data, lines=[Verbatim(reply.data.token)], changed=True)
 
 
-def _make_join_command(arguments: Namespace) -> CommandResult:
+def _make_join_command(arguments: Arguments) -> CommandResult:
     """Print the command that has another head join this one's cluster."""
     agent, doing = arguments.agent, _JOIN_COMMAND
     reply = request(agent, SHOW_HEAD.at("self"), doing=doing)
@@ -84,30 +82,7 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     return CommandResult(data, lines=[command("echo", made.token, on="other").then(join, "|")], changed=True)
 
 
-def form_cluster(arguments: Namespace, run: str | None) -> dict[str, Any]:
-    """Move the records of a single head to etcd, and return the agent's answer. Without a terminal, do not ask."""
-    doing = "form a cluster"
-    lines = [
-        "This head is alone, and keeps its records in SQLite. In a cluster they are in etcd.",
-        "A backup is written first. The agent restarts. Services are not affected.",
-    ]
-    if sys.stdin.isatty():
-        confirm(arguments, doing, CommandResult(None, lines=lines))
-    else:
-        for line in lines:
-            eprint(line)
-    data = request(arguments.agent, FORM_CLUSTER, doing=doing).raw_data
-    wait_for_restart(arguments.agent, run, doing)
-    return dict(data)
-
-
-def read_ca_sha256(agent: AgentEndpoint, doing: str) -> str:
-    """Return the SHA-256 of this head's CA, the first certificate in its `ca_pem`."""
-    first = get_cluster_info(agent, doing).ca_pem.strip().partition(ssl.PEM_FOOTER)[0]
-    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first + ssl.PEM_FOOTER)).hexdigest()
-
-
-def list_tokens(arguments: Namespace) -> CommandResult:
+def list_tokens(arguments: Arguments) -> CommandResult:
     """List the tokens."""
     reply = request(arguments.agent, LIST_TOKENS, doing="list the tokens")
     tokens, until = reply.data, reply.meta.get("unlisted_until")
@@ -131,7 +106,7 @@ def list_tokens(arguments: Namespace) -> CommandResult:
     return CommandResult(reply.raw_data, columns, rows, lines, is_keyed=True)
 
 
-def revoke_token(arguments: Namespace) -> CommandResult:
+def revoke_token(arguments: Arguments) -> CommandResult:
     """Revoke a token."""
     reply = request(arguments.agent, REVOKE_TOKEN.at(arguments.id), doing=f"revoke token {arguments.id}")
     data, token = reply.raw_data, reply.data

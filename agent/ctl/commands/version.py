@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace
+from argparse import ArgumentParser
 
 from agent import __version__
-from agent.ctl.parser import VERSION, set_command
-from agent.ctl.result import CommandResult
+from agent.ctl.commands.shared.declaration import set_command
+from agent.ctl.commands.shared.options import VERSION, Arguments
+from agent.ctl.display.result import Result
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -14,6 +15,6 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, show_version, scope="this head")
 
 
-def show_version(_arguments: Namespace) -> CommandResult:
+def show_version(_arguments: Arguments) -> Result[str]:
     """Show the version of this program."""
-    return CommandResult({"version": __version__}, lines=[VERSION], changed=False)
+    return Result(VERSION, lambda line: [line], json={"version": __version__}, changed=False)

@@ -1,1 +1,1 @@
-"""The form of the output: at a terminal, in a pipe, and as JSON."""
+"""The output at a terminal, in a pipe and as JSON, and the questions. It knows no command."""

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from dataclasses import replace
-from itertools import takewhile
 from typing import Any
 
-from agent.ctl.result import CliError, CommandResult
+from agent.ctl.display.errors import CliError
+from agent.ctl.display.result import AnyResult
 
 
-def asks_for_json(words: Sequence[str]) -> bool:
-    """Return whether a command line has --json, or its beginning. The command line may be wrong."""
-    return any(len(word) > 2 and "--json".startswith(word) for word in takewhile("--".__ne__, words))
-
-
-def with_changed(result: CommandResult, *, only_reads: bool) -> CommandResult:
-    """Decide `changed` if the command has not, and add it to data with named fields."""
-    changed = not only_reads if result.changed is None else result.changed
-    has_fields = isinstance(result.data, dict) and not result.is_keyed
-    return replace(result, data={**result.data, "changed": changed} if has_fields else result.data, changed=changed)
+def with_changed(result: AnyResult, *, only_reads: bool) -> AnyResult:
+    """Decide `changed` if the command has not, and add it to JSON with named fields."""
+    if result.changed is None:
+        result = replace(result, changed=not only_reads)
+    if isinstance(result.json, dict) and not result.is_keyed:
+        return replace(result, json={**result.json, "changed": result.changed})
+    return result
 
 
 def describe_failure(err: CliError) -> dict[str, Any]:

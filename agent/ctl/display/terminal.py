@@ -17,7 +17,9 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from agent.base.advice import CTL, Command, Message, Part, trim
-from agent.ctl.screen import Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, format_age, sanitize, title
+from agent.ctl.display.blocks import Block, Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, title
+from agent.ctl.display.column_widths import GAP, fit_columns, measure_table
+from agent.ctl.display.formats import format_age, sanitize
 
 _COLOURS = {
     "green": "up ok ready done +",
@@ -25,9 +27,8 @@ _COLOURS = {
     "yellow": "suspect unknown warning starting unchecked stopping maintenance skipped ~ ?",
 }
 _STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.split()}
-_GAP = 2
-_LEAST_PROSE, _LEAST_EXTRA, _LEAST_WHOLE = 24, 12, 8
-"""The widths below which a column is of no use."""
+_HEAD_POSITIONS = {(CTL, "--head"): 2, (CTL, "heads"): 3}
+"""The index of the word that names a head, by the first words of a command."""
 _WORD = re.compile(r"( *)((?:`[^`]{1,60}`|\d (?=(?:[KMGT]iB|B|s|min|h|%)(?!\w))|[^ ])+)")
 """A word with the spaces before it. A number with its unit, and a short text in backquotes, count as one word."""
 
@@ -43,7 +44,7 @@ class Terminal:
     name_head: Callable[[str], str] = str
     """Returns the name of a head for its uid. Any other text is returned as it is."""
 
-    def render(self, blocks: Iterable[Line | Table]) -> list[str]:
+    def render(self, blocks: Iterable[Block]) -> list[str]:
         """Return the lines. Only a command or another value that must stay whole can make one too long."""
         output = io.StringIO()
         console = Console(
@@ -57,7 +58,7 @@ class Terminal:
             console.print(part, soft_wrap=isinstance(part, Text))
         return [line.rstrip(" ") for line in output.getvalue().split("\n")[:-1]]
 
-    def _blocks(self, blocks: Iterable[Line | Table]) -> Iterator[Text | RichTable]:
+    def _blocks(self, blocks: Iterable[Block]) -> Iterator[Text | RichTable]:
         for block in blocks:
             if isinstance(block, Variant):
                 yield from self._blocks(block.on_screen)
@@ -65,8 +66,10 @@ class Terminal:
                 yield from self._table(block)
             elif isinstance(block, Verbatim):
                 yield Text(self._printable(block.text))
+            elif isinstance(block, Labelled):
+                yield from self._line(block)
             else:
-                yield from self._line(block if isinstance(block, Labelled) else Labelled("", block))
+                yield from self._line(Labelled("", block))
 
     def _command(self, command: Command, indent: str) -> Text:
         """A long command is indented only as far as it fits."""
@@ -75,8 +78,11 @@ class Terminal:
 
     def _name_operand(self, words: Sequence[str]) -> Sequence[str]:
         """Name the head after --head, and after a subcommand of `heads`."""
-        place = {"--head": 2, "heads": 3}.get(words[1]) if len(words) > 2 and words[0] == CTL else None
-        return [self.name_head(word) if number == place else word for number, word in enumerate(words)]
+        named = list(words)
+        for start, index in _HEAD_POSITIONS.items():
+            if tuple(words[:2]) == start and index < len(words):
+                named[index] = self.name_head(words[index])
+        return named
 
     def _printable(self, text: str) -> str:
         return sanitize(text).encode(self.encoding, "replace").decode(self.encoding)
@@ -87,16 +93,23 @@ class Terminal:
         if isinstance(line.text, Command) and not label.strip():
             yield self._command(line.text, label)
             return
-        for number, (parts, command) in enumerate(list(Message.of(line.text).split()) or [((), None)]):
-            text = self._sentence(trim(parts, start=number > 0, end=command is not None))
-            if not number:  # An indented line is wrapped below its first word.
-                label, text = label + text.removesuffix(text.lstrip(" ")), text.lstrip(" ")
-            margin, level = " " * cell_len(label), label.rstrip()
-            if text.strip("() ") or (not number and (command is None or level.strip(" ->"))):
-                wrapped = self._wrap(f"{text}:" if command and text.strip("( ") else text, len(margin))
-                if not number:
+        steps = list(Message.of(line.text).split()) or [((), None)]
+        for index, (parts, command) in enumerate(steps):
+            is_first = index == 0
+            text = self._sentence(trim(parts, start=not is_first, end=command is not None))
+            if is_first:  # An indented line is wrapped below its first word.
+                label += text.removesuffix(text.lstrip(" "))
+                text = text.lstrip(" ")
+            margin = " " * cell_len(label)
+            needs_label = is_first and (command is None or bool(label.strip(" ->")))
+            if text.strip("() ") or needs_label:
+                if command and text.strip("( "):
+                    text += ":"
+                wrapped = self._wrap(text, len(margin))
+                if is_first:
+                    level = label.rstrip()
                     yield Text.assemble((level, _STYLES.get(level, "")), label[len(level) :], wrapped.pop(0))
-                yield from (Text(margin + one) for one in wrapped)
+                yield from (Text(margin + rest) for rest in wrapped)
             if command:
                 yield self._command(command, f"{margin}  ")
 
@@ -109,13 +122,13 @@ class Terminal:
             return str(part)
         if part.kind == "head":
             name = self.name_head(part.value)
-            return name if name != part.value and name.lower().startswith("head") else part.prefix + name
+            if name != part.value and name.lower().startswith("head"):
+                return name
+            return part.prefix + name
         span = format_age(part.value, self.now)
-        if span == part.value:
+        if span == part.value:  # It is not a valid time.
             return part.text
-        if span.startswith("in "):
-            return f"for another {span.removeprefix('in ')}" if part.prefix == "until " else span
-        return f"for {span}" if part.prefix == "since " else f"{'until ' * (part.prefix == 'until ')}{span} ago"
+        return _phrase_age(part.prefix, span)
 
     def _wrap(self, text: str, margin: int) -> list[str]:
         """Wrap between words. rich would cut a long word, and textwrap does not know wide characters."""
@@ -132,7 +145,9 @@ class Terminal:
             return self._printable(format_age(value.text, self.now))
         if column == "head" and isinstance(value, str):
             return self._printable(self.name_head(value))
-        return "-" if value is None else self._sentence(Message.of(value).parts)
+        if value is None:
+            return "-"
+        return self._sentence(Message.of(value).parts)
 
     def _table(self, table: Table) -> Iterator[Text | RichTable]:
         """Yield the table. A value that does not fit its column gets a line of its own, as in df(1)."""
@@ -141,13 +156,10 @@ class Terminal:
         columns = table.columns
         titles = [self._printable(title(column)) for column in columns]
         rows = [[self._cell(*pair) for pair in zip(columns, row, strict=True)] for row in table.rows]
-        if (
-            table.narrow
-            and sum(max(map(cell_len, one)) + _GAP for one in zip(titles, *rows, strict=True)) > self.width + _GAP
-        ):
+        if table.narrow and measure_table(titles, rows) > self.width:
             yield from self._blocks(table.narrow)
             return
-        widths = _fit(columns, titles, rows, self.width)
+        widths = fit_columns(columns, titles, rows, self.width)
         grid = _grid(widths)
         grid.add_row(*(Text(text, "bold") for text, width in zip(titles, widths, strict=True) if width))
         for row, values in zip(rows, table.rows, strict=True):
@@ -164,8 +176,27 @@ class Terminal:
         yield grid
 
 
+def _phrase_age(prefix: str, span: str) -> str:
+    """Return the words that replace a time and the word before it, such as `for 3 min` for `since ...`."""
+    if span.startswith("in "):
+        if prefix == "until ":
+            return f"for another {span.removeprefix('in ')}"
+        return span
+    if prefix == "since ":
+        return f"for {span}"
+    if prefix == "until ":
+        return f"until {span} ago"
+    return f"{span} ago"
+
+
+def _style_of_state(cell: str) -> str:
+    if cell.endswith(" !"):
+        return "red"
+    return _STYLES.get(cell.partition(" ")[0], "")
+
+
 def _grid(widths: Sequence[int]) -> RichTable:
-    grid = RichTable.grid(padding=(0, _GAP, 0, 0))
+    grid = RichTable.grid(padding=(0, GAP, 0, 0))
     for width in filter(None, widths):
         grid.add_column(width=width, overflow="fold")
     return grid
@@ -181,11 +212,13 @@ def _place(
     for number, (column, value, width) in enumerate(zip(columns, row, widths, strict=True)):
         shown = value
         if isinstance(column, Extra):
-            shown = value if cell_len(value) <= width else f"{set_cell_size(value, max(width - 3, 0))}..."
+            if cell_len(value) > width:
+                shown = f"{set_cell_size(value, max(width - 3, 0))}..."
         elif isinstance(column, Prose):
             if max(map(cell_len, value.split(" "))) > width or Message.of(values[number]).commands:
                 shown = ""
-                after += [Labelled("  ", Message.of(values[number]))] if value not in ("", "-") else []
+                if value not in ("", "-"):
+                    after.append(Labelled("  ", Message.of(values[number])))
         elif cell_len(value) > width:
             shown = ""
             if number:
@@ -193,32 +226,8 @@ def _place(
             else:
                 before = value
         if width:
-            style = "red" if shown.endswith(" !") else _STYLES.get(shown.partition(" ")[0], "")
-            cells.append(Text.assemble((shown, style if number and isinstance(column, str | Verbatim) else "")))
+            style = ""
+            if number and isinstance(column, str | Verbatim):  # A name or a sentence is not a state.
+                style = _style_of_state(shown)
+            cells.append(Text.assemble((shown, style)))
     return before, cells, after
-
-
-def _fit(columns: Sequence[Column], titles: Sequence[str], rows: Sequence[Sequence[str]], room: int) -> list[int]:
-    """Return the width of each column, 0 for one that has no room."""
-    sizes = [sorted({cell_len(cell) for cell in column}) for column in zip(titles, *rows, strict=True)]
-    flexible = [number for number, name in enumerate(columns) if isinstance(name, Prose)]
-    flexible += [number for number, name in enumerate(columns) if isinstance(name, Extra)]
-    widths = [0 if number in flexible else size[-1] for number, size in enumerate(sizes)]
-
-    def spare() -> int:
-        return room + _GAP - sum(width + _GAP for width in widths if width)
-
-    while spare() < 0:
-        least = [max(cell_len(text), _LEAST_WHOLE) for text in titles]
-        if reducible := [number for number, width in enumerate(widths) if width > least[number]]:
-            widest = max(reducible, key=widths.__getitem__)
-            widths[widest] = max(least[widest], *(size * (size < widths[widest]) for size in sizes[widest]))
-        else:
-            widths[max(number for number, width in enumerate(widths) if width)] = 0
-    for number in flexible:
-        least_width = _LEAST_PROSE if isinstance(columns[number], Prose) else _LEAST_EXTRA
-        if isinstance(columns[number], Extra) and not any(" " in row[number] for row in rows):
-            least_width = sizes[number][-1]  # A part of a name is of no use.
-        if spare() - _GAP >= min(least_width, sizes[number][-1]):
-            widths[number] = min(spare() - _GAP, sizes[number][-1])
-    return widths

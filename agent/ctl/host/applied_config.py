@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.base.advice import Message, Text
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.auto_file import AutoValues
-from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.display.errors import CliError, ExitStatus
 
 
 def load_config(path: Path, auto: AutoValues | None = None) -> Config:

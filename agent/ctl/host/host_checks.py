@@ -16,9 +16,9 @@ from agent.base.installation import IS_PIP
 from agent.base.mounts import find_missing_mount
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
+from agent.ctl.display.errors import CliError
 from agent.ctl.host import applied_config, host_findings, pip_files, pip_setup, storage_directories
 from agent.ctl.host.silent_disks import check_disks, list_unfinished
-from agent.ctl.result import CliError
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import THIS_HEAD, Finding, failed
 

@@ -17,9 +17,9 @@ from agent.base.errors import Unavailable
 from agent.base.installation import DATA, PACKAGE
 from agent.config import system_files
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
+from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
 from agent.ctl.host import pip_files
-from agent.ctl.result import CliError
 
 _RESERVE_PORTS = ("/usr/lib/systemd/systemd-sysctl", "--prefix=/net/ipv4/ip_local_reserved_ports")
 

@@ -18,7 +18,7 @@ from agent.config import Config, StateConfig
 from agent.config.loader import saved_uid
 from agent.config.read_permission import closed_parent, sandbox_problem
 from agent.config.system_files import AGENT_USER
-from agent.ctl.result import CliError
+from agent.ctl.display.errors import CliError
 
 _STORE_MODE = 0o2775
 """The group can write, and new files belong to the group."""

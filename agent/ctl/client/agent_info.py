@@ -1,0 +1,28 @@
+"""What an agent says about itself: its version, its database and its report."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from agent.base import basic_endpoints
+from agent.base.advice import Text
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+
+if TYPE_CHECKING:  # `doctor` needs no msgspec.
+    from agent.cluster.wire import AgentSummary
+
+DOCTOR_TIMEOUT = 15.0
+"""Seconds for the agent's checks. They end within two."""
+
+
+def get_cluster_info(agent: AgentEndpoint, doing: Text) -> AgentSummary:
+    """Return the database, the CA, the version and the `run` of the agent. Raises CliError."""
+    from agent.cluster.wire import DESCRIBE_AGENT  # `doctor` needs no msgspec.
+
+    return request(agent, DESCRIBE_AGENT, doing=doing, timeout=10.0).data
+
+
+def get_doctor_report(agent: AgentEndpoint, doing: Text) -> dict[str, Any]:
+    """Return the agent's report on its head. Raises CliError."""
+    return dict(request(agent, basic_endpoints.SHOW_REPORT, doing=doing, timeout=DOCTOR_TIMEOUT).raw_data)

@@ -1,0 +1,114 @@
+"""Typed requests and answers. The `Endpoint` in a feature's `wire.py` gives the types of body, data and meta."""
+
+from __future__ import annotations
+
+import http.client
+import sys
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from agent.base.advice import Message, Text
+from agent.base.endpoint import Endpoint
+from agent.ctl.client.compat import add_missing_fields
+from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint, begin_request
+from agent.ctl.client.failures import connection_error, parse_envelope
+from agent.ctl.display.errors import CliError, ExitStatus
+from agent.ctl.display.output import print_error
+
+if TYPE_CHECKING:  # `doctor` needs no msgspec.
+    from typing_extensions import TypeForm
+
+
+T = TypeVar("T")
+Data = TypeVar("Data")
+Body = TypeVar("Body")
+Meta = TypeVar("Meta")
+
+
+_OBJECT_ROUTES = ("/image", "/bootconfig", "/repo")
+_OBJECTS_HINT = "this needs a token for them. All heads have the same objects, so leave out --head"
+
+
+class ApiResponse(Generic[Data, Meta]):
+    """A successful answer. `raw_data` and `raw_meta` are for --json: they have the fields of a newer agent, too."""
+
+    def __init__(
+        self, endpoint: Endpoint[Data, Any, Meta], envelope: dict[str, Any], response: http.client.HTTPResponse
+    ) -> None:
+        self._endpoint = endpoint
+        self.envelope = envelope
+        self.raw_data: Any = envelope.get("data")
+        self.raw_meta: dict[str, Any] = envelope.get("meta") or {}
+        self.changed = bool(self.raw_meta.get("changed", True))
+        """False if the agent says that the request had nothing to change."""
+        self.etag = response.getheader("ETag")
+        self.stale_seconds = float(stale) if (stale := response.getheader("X-Stale")) else None
+        """The age of the data if the database has no quorum."""
+
+    @property
+    def data(self) -> Data:
+        """The decoded data. Raises ValueError if the answer has another form."""
+        return self._endpoint.decode(self.raw_data)
+
+    @property
+    def meta(self) -> Meta:
+        """The decoded `meta`. Raises ValueError if the answer has another form."""
+        return decode(self.raw_meta, self._endpoint.meta)
+
+    @property
+    def raw_kept(self) -> Any:
+        """The items that a removal or a restore has left as they were. Its answer has them beside the data."""
+        return self.envelope["kept"]
+
+    def kept(self, kind: type[T]) -> list[T]:
+        """Decode `raw_kept`. Raises ValueError if the answer has another form."""
+        return [decode(item, kind) for item in self.raw_kept]
+
+
+def decode(value: Any, kind: TypeForm[T]) -> T:
+    """Return JSON of the agent as a type of a feature's `wire.py`. Raises ValueError if it has another form."""
+    import msgspec  # `doctor` decodes nothing, so it works where the libraries are broken.
+
+    decoded: T = msgspec.convert(value, kind)
+    return decoded
+
+
+def request(
+    agent: AgentEndpoint,
+    endpoint: Endpoint[Data, Body, Meta],
+    body: Body | bytes | None = None,
+    *,
+    doing: Text,
+    timeout: float = DEFAULT_TIMEOUT,
+    partial: Collection[int] = (),
+    if_match: str | None = None,
+) -> ApiResponse[Data, Meta]:
+    """Send a request to the agent. Raises CliError, in which `doing` completes "cannot ...".
+
+    An error with one of the HTTP statuses in `partial` is an answer if it has a list of results.
+    """
+    content: object = body
+    if body is None and endpoint.method == "POST":
+        content = {}  # An agent of 0.2.0 needs a body.
+    headers = {}
+    if if_match:
+        headers["If-Match"] = if_match
+    connection = http.client.HTTPConnection("localhost")
+    try:
+        begin_request(connection, agent, endpoint.method, endpoint.path, content, timeout=timeout, headers=headers)
+        response = connection.getresponse()
+        text = response.read()
+    except (OSError, http.client.HTTPException) as err:
+        raise connection_error(err, agent, doing, timeout) from None
+    except KeyboardInterrupt:
+        if endpoint.method != "GET":
+            print(file=sys.stderr)
+            print_error(Message("interrupted. The agent may continue to {}. Check before you try again", doing))
+        raise
+    finally:
+        connection.close()
+    if response.status == 401 and agent.head and not agent.token and endpoint.path.startswith(_OBJECT_ROUTES):
+        raise CliError(f"cannot {doing} of another head: {_OBJECTS_HINT}", ExitStatus.DENIED)
+    envelope = parse_envelope(response.status, text, agent, doing, partial)
+    add_missing_fields(endpoint.path, envelope)
+    return ApiResponse(endpoint, envelope, response)

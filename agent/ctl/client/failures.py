@@ -1,0 +1,97 @@
+"""Turns a failed connection, or an error of the agent, into a CliError with the next command."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Any
+
+from agent.base.advice import CTL, Message, Part, Text, command, ctl, read_steps
+from agent.base.names import AGENT_UNIT
+from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
+from agent.ctl.display.errors import CliError, ExitStatus
+
+DOCTOR_HINT = Message(". To see why: {}", ctl("doctor"))
+_HERE = "here"
+"""The `on` of a command for the machine of cw-headctl, whichever head it has asked."""
+_TOKEN_HINT = Message(
+    "this needs a token. Log in there, or run here as root: {} "
+    "(to change something: HeadsRead,HeadsWrite). Then pass the token with --token-file",
+    ctl("token", "--lifespan", "5min", "--permissions", "HeadsRead", on=_HERE, root=True),
+)
+_VERSION_HINT = Message(". The agent may have another version than this command. To compare them: {}", ctl("doctor"))
+_HINTS: dict[str, Text] = {
+    "internal": DOCTOR_HINT,
+    "no-quorum": DOCTOR_HINT,
+    "no-record": DOCTOR_HINT,
+    "no-such-path": _VERSION_HINT,
+    "suspicious": " To see the files, add --dry-run. To remove them anyway, add --force",
+    "systemd-away": DOCTOR_HINT,
+    "unavailable": DOCTOR_HINT,
+    "unknown-parameter": _VERSION_HINT,
+}
+"""The next command for errors of the agent, by their code."""
+_EXIT_STATUSES = {401: ExitStatus.DENIED, 403: ExitStatus.DENIED, 422: ExitStatus.USAGE}
+"""The exit status for an HTTP status. It is FAILED for all others."""
+
+
+def connection_error(
+    err: OSError | http.client.HTTPException, agent: AgentEndpoint, doing: Text, timeout: float = DEFAULT_TIMEOUT
+) -> CliError:
+    """Return the CliError for a request without an answer."""
+    if isinstance(err, PermissionError):
+        reason = f"{agent.socket} is not open to you: become root, or a member of the group clusterware-admin"
+        return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.DENIED)
+    if isinstance(err, TimeoutError):
+        reason = f"no answer within {agent.timeout or timeout:g} s. The agent may continue. To wait longer: --timeout"
+    else:
+        why = getattr(err, "strerror", None) or str(err) or "no answer"
+        origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
+        reason = f"no agent answers on {agent.socket}{origin} ({why})"
+    return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+
+
+def parse_envelope(
+    status: int, text: bytes, agent: AgentEndpoint, doing: Text, partial: Collection[int] = ()
+) -> dict[str, Any]:
+    """Parse an answer. Raises CliError if it is an error, or not from the agent."""
+    try:
+        envelope = json.loads(text)
+    except (ValueError, RecursionError):
+        envelope = None
+    if not isinstance(envelope, dict):
+        raise CliError(f"cannot {doing}: {agent.socket} is not the socket of an agent (HTTP {status}). Check --socket")
+    if status < 400 or (status in partial and isinstance(envelope.get("data"), list)):
+        return envelope
+    if status == 401 and agent.head and not agent.token:
+        raise CliError(Message("cannot {} of another head: {}", doing, _TOKEN_HINT), ExitStatus.DENIED)
+    raise _read_refusal(status, envelope, agent, doing)
+
+
+def _read_refusal(status: int, envelope: Mapping[str, Any], agent: AgentEndpoint, doing: Text) -> CliError:
+    reason = _with_action(Message.from_steps(read_steps(envelope.get("steps")), str(envelope.get("reason"))), doing)
+    code = str(envelope.get("code"))
+    hint = _HINTS.get(code, "")
+    exit_status = _EXIT_STATUSES.get(status, ExitStatus.FAILED)
+    if code == "unreachable" and agent.head:  # A refused join has this code, too.
+        hint = Message(". On that head, run: {}", command("systemctl", "status", AGENT_UNIT, on=agent.head))
+        exit_status = ExitStatus.UNREACHABLE
+    if any(advised.words[0] == CTL for advised in reason.commands):  # The reason has the next step.
+        hint = ""
+    return CliError(reason, exit_status, status, code, hint)
+
+
+def _with_action(reason: Message, doing: Text) -> Message:
+    """Begin a reason with what failed, unless it says so itself, and leave out its full stop."""
+    parts = list(reason.parts)
+    if parts and isinstance(first := parts[0], Part):
+        parts[0] = replace(first, text=first.text.removeprefix("cannot do that: "))
+    if parts and isinstance(last := parts[-1], Part) and (last.kind == "words" or len(parts) == 1):
+        parts[-1] = replace(last, text=last.text.removesuffix("."))
+    reason = Message.of(*parts)
+    if str(reason).startswith("cannot "):
+        return reason
+    return Message("cannot {}: {}", doing, reason)

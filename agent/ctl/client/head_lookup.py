@@ -1,0 +1,86 @@
+"""Names of heads: for --head, for arguments, and for tables."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from agent.base.advice import Message, Text, ctl
+from agent.base.basic_endpoints import LIST_HEADS
+from agent.base.head_names import find_candidates, name_heads
+from agent.ctl.client.api import ApiResponse, request
+from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
+from agent.ctl.display.errors import CliError, ExitStatus
+
+_UID = re.compile(r"[a-z0-9]{32}")
+_MAX_LABEL = 32
+_NAMES_TIMEOUT = 2.0
+"""Seconds for the list of heads, and for which it is used."""
+
+
+class Roster:
+    """The members of the cluster in an answer to GET /heads. It needs no msgspec, so `doctor` can use it."""
+
+    def __init__(self, reply: ApiResponse[Any, Any]) -> None:
+        self.heads: dict[str, Any] = reply.raw_data
+        """The undecoded records, by uid."""
+        self.members: dict[str, Any] = {**self.heads, **reply.raw_meta.get("witnesses", {})}
+        """The heads and the witnesses."""
+        self.own_uid: str = reply.raw_meta.get("self", "")
+        self.problem: str | None = reply.raw_meta.get("problem")
+        """Why this head is no longer a member."""
+        self.has_quorum = reply.stale_seconds is None
+
+
+def request_roster(agent: AgentEndpoint, doing: Text = "list the heads", timeout: float = DEFAULT_TIMEOUT) -> Roster:
+    """Ask the agent for the members of its cluster. Raises CliError."""
+    return Roster(request(agent, LIST_HEADS, doing=doing, timeout=timeout))
+
+
+def find_head(agent: AgentEndpoint, name: str) -> str:
+    """Return the uid of the head with that uid, beginning of a uid, description or host name. Raises CliError."""
+    if _UID.fullmatch(name):
+        return name
+    return select_head(request_roster(agent, f"find head {name}").members, name)
+
+
+def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
+    """Return the uid of the one head that `name` can mean. Raises CliError if there is none, or more than one."""
+    found = find_candidates(heads, name)
+    if len(found) == 1:
+        return found[0]
+    reason = f"it may be {' or '.join(sorted(found))}" if found else "there is no such head"
+    raise CliError(
+        Message("cannot find head {}: {}. To list the heads: {}", name, reason, ctl("heads")), ExitStatus.USAGE
+    )
+
+
+def head_label(uid: str, heads: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return the head of a row in a pipe: the description if it is short and unique, otherwise the uid."""
+    descriptions = [head.get("description") for head in heads.values()]
+    own: str | None = heads[uid].get("description")
+    if own and len(own) <= _MAX_LABEL and descriptions.count(own) == 1:
+        return own
+    return uid
+
+
+class HeadNamer:
+    """Knows the names of the heads. It asks the agent only when a name is needed."""
+
+    def __init__(self, agent: AgentEndpoint) -> None:
+        self._agent = agent
+        self._names: dict[str, str] = {}
+        """Heads that are gone stay here, for the message that they were removed."""
+        self._asked = -math.inf
+
+    def __call__(self, uid: str) -> str:
+        """Return the name of a head. Any other text is returned as it is."""
+        if _UID.fullmatch(uid) and time.monotonic() - self._asked > _NAMES_TIMEOUT:
+            with contextlib.suppress(CliError):
+                self._names |= name_heads(request_roster(self._agent, timeout=_NAMES_TIMEOUT).members)
+            self._asked = time.monotonic()
+        return self._names.get(uid, uid)

@@ -1,0 +1,38 @@
+"""Polls the agent for the progress of a long request."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, TypeVar
+
+from agent.base.advice import Text
+from agent.base.endpoint import Endpoint
+from agent.base.progress import Progress
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.display.errors import CliError
+from agent.ctl.display.progress import show_polled
+
+if TYPE_CHECKING:
+    from agent.cluster.wire import Step
+
+_Answer = TypeVar("_Answer", bound="Progress | list[Step] | None")
+_POLL_TIMEOUT = 5.0
+
+
+def show_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer], doing: Text) -> AbstractContextManager[None]:
+    """Show on one line of the terminal what the agent answers at `endpoint`, until the block ends."""
+    return show_polled(lambda: _request_progress(agent, endpoint), doing)
+
+
+def _request_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer]) -> Progress | None:
+    answer: Progress | list[Step] | None
+    try:
+        answer = request(agent, endpoint, doing="get the progress", timeout=_POLL_TIMEOUT).data
+    except (CliError, ValueError):  # Another head may refuse this route.
+        return None
+    if not answer:
+        return Progress(0, 0)
+    if isinstance(answer, list):  # The steps of a join, which count nothing.
+        return Progress(0, 0, answer[-1].step)
+    return answer

@@ -1,0 +1,54 @@
+"""Tells an answer of an agent with another version from a bug of cw-headctl."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from agent import __version__
+from agent.base.advice import Message, ctl
+from agent.base.basic_endpoints import DESCRIBE_AGENT
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.display.errors import CliError
+
+
+@contextmanager
+def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
+    """Raise CliError if the block cannot read an answer, and the agent says that it has another version.
+
+    Without that evidence the exception is a bug, and keeps its traceback.
+    """
+    try:
+        yield
+    except (AttributeError, LookupError, TypeError, ValueError):
+        version = _request_version(agent)
+        if version in (None, __version__):
+            raise
+        if agent.head:
+            reason = Message(
+                "the agent of {} has another version, {}, and its answer has an unknown format. "
+                "Run the command on that head",
+                agent.head_name,
+                version,
+            )
+        else:
+            reason = Message(
+                "the agent has another version, {}, and its answer has an unknown format. "
+                "To finish the upgrade, run: {}",
+                version,
+                ctl("setup", root=True),
+            )
+        raise CliError(Message("cannot {}: {}", doing, reason)) from None
+
+
+def _request_version(agent: AgentEndpoint) -> str | None:
+    """Return the version of the agent, or None if it does not tell."""
+    try:
+        data = request(agent, DESCRIBE_AGENT, doing="ask for the version", timeout=10.0).raw_data
+    except CliError:
+        return None
+    # Not decoded: this answer may have an unknown format, too.
+    if isinstance(data, dict) and isinstance(version := data.get("version"), str):
+        return version
+    return None

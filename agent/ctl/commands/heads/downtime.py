@@ -1,0 +1,57 @@
+"""cw-headctl heads ok-to-stop and maintenance."""
+
+from __future__ import annotations
+
+import time
+
+from agent.base.advice import Message, ctl, head
+from agent.ctl.client.api import request
+from agent.ctl.commands.heads import views
+from agent.ctl.commands.heads.lookup import find_uid
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
+from agent.ctl.display.result import Result
+from agent.heads.wire import BEGIN_MAINTENANCE, CHECK_STOP, END_MAINTENANCE, Maintenance, MaintenanceRequest, StopCheck
+
+_POLL_INTERVAL = 0.5
+"""Seconds between two requests of --wait."""
+
+
+def check_stop(arguments: Arguments) -> Result[StopCheck]:
+    """Tell whether a head may be shut down. Degraded if not. --wait also waits for an agent that is starting."""
+    deadline = time.monotonic() + arguments.wait
+    while time.monotonic() < deadline:
+        try:
+            result = _check_stop_once(arguments)
+            if result.value.ok:
+                return result
+        except CliError as err:
+            if err.exit_status is not ExitStatus.UNREACHABLE and err.http_status != 503:
+                raise
+        time.sleep(_POLL_INTERVAL)
+    return _check_stop_once(arguments)
+
+
+def _check_stop_once(arguments: Arguments) -> Result[StopCheck]:
+    doing = Message("check {}", head(arguments.uid, "head "))
+    try:
+        reply = request(arguments.agent, CHECK_STOP.at(find_uid(arguments)), doing=doing)
+    except CliError as err:
+        if not err.lacks_route:
+            raise
+        reason = Message("the agent is older than 0.3.0. Ask on an upgraded head, or run: {}", ctl("status"))
+        raise CliError(Message("cannot {}: {}", doing, reason)) from None
+    check = reply.data
+    return Result(check, views.stop_check, json=reply.raw_data, exit_status=degraded_if(not check.ok))
+
+
+def set_maintenance(arguments: Arguments) -> Result[Maintenance]:
+    """Begin or end the maintenance of a head."""
+    uid = find_uid(arguments)
+    name = head(arguments.uid, "head ")
+    if duration := getattr(arguments, "for"):
+        doing = Message("begin the maintenance of {}", name)
+        reply = request(arguments.agent, BEGIN_MAINTENANCE.at(uid), MaintenanceRequest(duration), doing=doing)
+    else:
+        reply = request(arguments.agent, END_MAINTENANCE.at(uid), doing=Message("end the maintenance of {}", name))
+    return Result(reply.data, views.maintenance, json=reply.raw_data, changed=reply.changed)

@@ -1,0 +1,1 @@
+"""cw-headctl images, bootconfigs and repos, and the code that they share."""

@@ -1,0 +1,53 @@
+"""cw-headctl repos."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, Namespace
+
+from agent.ctl.commands.objects.object_changes import add_checksum_option
+from agent.ctl.commands.objects.object_commands import FILE_HELP, add_commands, add_field, add_flag
+from agent.ctl.commands.objects.objects import REPO, Fields, describe_file, list_with_remark
+from agent.ctl.commands.shared.command_result import CommandResult
+from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.url_option import warn_of_url_list
+from agent.ctl.display.blocks import Extra
+
+
+def add_arguments(parser: ArgumentParser) -> None:
+    """Add the subcommands. `cw-headctl repos` alone lists the repositories."""
+    set_command(parser, list_repos, scope="one head")
+    commands = add_subcommands(parser, required=False)
+    add_command(commands, "ls", list_repos, "List the repositories", scope="one head")
+    add_checksum_option(*add_commands(commands, REPO, _add_fields))
+
+
+def _add_fields(parser: ArgumentParser) -> None:
+    add_field(parser, "iso", "FILE", f"its ISO; {FILE_HELP}")
+    for field, what in (("urls", "its packages"), ("mirrors", "a list of mirrors"), ("keys", "a signing key")):
+        text = f"the URL of {what}; repeat the option to give all of them"
+        add_field(parser, field, "URL", text, action="append", type=warn_of_url_list)
+    add_field(parser, "full_name", "TEXT", "its long name")
+    add_flag(parser, "disable", "mark it as disabled")
+    add_flag(parser, "check", "require a GPG signature check of its packages")
+    add_flag(parser, "rhel_entitlement", "it needs a RHEL subscription")
+
+
+def list_repos(arguments: Namespace) -> CommandResult:
+    """List the repositories."""
+    repos, lines = list_with_remark(arguments.agent, REPO)
+    rows = [
+        (
+            one["name"],
+            "no" if _is_disabled(one) else "yes",
+            describe_file(one.get("iso")),
+            " ".join(one["urls"]) or None,
+        )
+        for one in repos
+    ]
+    return CommandResult(repos, ("name", "enabled", "iso", Extra("urls")), rows, lines)
+
+
+def _is_disabled(repo: Fields) -> bool:
+    """A list has a flag for each URL, and one enabled URL is enough."""
+    flags = repo["disable"]
+    return flags if isinstance(flags, bool) else len(flags) >= max(1, len(repo["urls"])) and all(flags)

@@ -1,0 +1,1 @@
+"""What several commands use: their declaration, their arguments, and parts of their output."""

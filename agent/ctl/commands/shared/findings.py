@@ -1,0 +1,60 @@
+"""Reads the findings of an agent's report, and formats findings for people."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
+from typing import Any
+
+from agent.base.advice import Message, head, read_steps
+from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
+from agent.ctl.display.formats import format_count
+from agent.doctor.finding import Finding, FindingAction, Level
+
+_INDENT = " " * 9
+
+
+def read_findings(report: Mapping[str, Any]) -> list[Finding]:
+    """Return the findings of a report."""
+    return [_read_finding(given) for given in report["findings"]]
+
+
+def _read_finding(given: Mapping[str, Any]) -> Finding:
+    """Leave out unknown fields: the agent may be newer than this command."""
+    values = {field.name: given[field.name] for field in fields(Finding) if field.name in given}
+    if action := given.get("action"):
+        values["action"] = FindingAction(action["title"], action["method"], action["path"], action["body"])
+    values |= {name: tuple(given.get(name, ())) for name in ("journal", "items")}
+    values |= {name: read_steps(given.get(name)) for name in ("steps", "detail_steps")}
+    return Finding(**values | {"level": Level(given["level"])})
+
+
+def format_findings(findings: Iterable[Finding]) -> list[Line]:
+    """Return a line for each finding, and below it a line with the next steps."""
+    lines: list[Line] = []
+    for finding in findings:
+        level = "ignored" if finding.ignored else finding.level
+        id_ = f" [{finding.id}]" if finding.id else ""
+        subject = Message.join(", ", map(head, finding.subject.split(", ")))  # What is not a head keeps its text.
+        lines.append(
+            Labelled(f"{level:<8} ", Message("{}, {}: {}{}", finding.check, subject, finding.description, id_))
+        )
+        lines += [Labelled(f"{_INDENT}| ", line) for line in finding.journal]
+        if finding.todo:
+            lines.append(Labelled(f"{_INDENT}-> ", finding.advice))
+        if finding.command and finding.command not in map(
+            str, Message.of(finding.description, finding.advice).commands
+        ):
+            lines.append(Variant(None, Verbatim(finding.command)))  # As from an agent that sends no steps.
+    return lines
+
+
+def summarize(findings: Sequence[Finding]) -> str:
+    """Count the checks, and the problems among them."""
+    levels = [finding.level for finding in findings if not finding.ignored]
+    failed, warnings, ignored = levels.count(Level.FAILED), levels.count(Level.WARNING), len(findings) - len(levels)
+    parts = [format_count(len(findings), "check")]
+    parts.append(f"{failed} failed, {format_count(warnings, 'warning')}" if failed or warnings else "all well")
+    if ignored:
+        parts.append(f"{ignored} ignored")
+    return f"{', '.join(parts)}."

@@ -1,0 +1,100 @@
+"""Tells the operator which files only one head has, before that head stops or goes."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from agent.base.advice import Message, Part, Text, ctl, head
+from agent.base.formatting import format_duration
+from agent.ctl.client.api import ApiResponse, decode, request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.display.blocks import Line, Verbatim
+from agent.ctl.display.errors import CliError
+from agent.ctl.display.formats import format_count
+from agent.ctl.display.output import eprint
+from agent.heads.sole_files import SoleFiles
+from agent.heads.wire import LIST_SOLE_FILES
+
+_MAX_SHOWN = 20
+KEEP_ITS_DISK = "Keep its disk until the files are on another head."
+_SYNC_FIRST = Message("To copy them to the other heads first, run: {}", ctl("--all-heads", "files", "sync"))
+
+
+class SoleFilesAnswer:
+    """The files that only some heads have, by uid."""
+
+    def __init__(self, raw: Mapping[str, object]) -> None:
+        self._raw = raw
+        self.by_head = decode(raw, dict[str, SoleFiles])
+
+    def as_json(self) -> dict[str, object]:
+        """Return the field `sole_files`, if there is something to say."""
+        if describe_sole_files(self.by_head):
+            return {"sole_files": self._raw}
+        return {}
+
+
+def read_sole_files(reply: ApiResponse[Any, Any]) -> SoleFilesAnswer:
+    """Return the files in the `meta` of an eviction or a leave."""
+    return SoleFilesAnswer(reply.raw_meta.get("sole_files", {}))
+
+
+def request_sole_files(agent: AgentEndpoint, uid: str) -> SoleFilesAnswer:
+    """Return the files that only this head has, by its uid. Empty if the agent is older, or knows no such head.
+
+    Another error of the agent is only a warning, because it must not prevent the removal of a head.
+    """
+    try:
+        return SoleFilesAnswer(
+            request(agent, LIST_SOLE_FILES.at(uid), doing=Message("list the files of {}", head(uid, "head "))).raw_data
+        )
+    except CliError as err:
+        if not err.http_status:
+            raise
+        if not err.lacks_route and err.code != "not-found":  # Silence would mean that it has no such files.
+            eprint(Message("Warning: the head may have the only copy of files: {}", err.reason))
+        return SoleFilesAnswer({})
+
+
+def describe_sole_files(by_head: Mapping[str, SoleFiles], advice: Text = "") -> list[Line]:
+    """Return the lines about the files of these heads. Without `advice`, they end with how to save the files."""
+    return [line for uid, sole in by_head.items() for line in _describe(head(uid), sole, advice)]
+
+
+def _describe(name: Part, sole: SoleFiles, advice: Text) -> list[Line]:
+    if not sole.total and not sole.possible_total:
+        unknown = Message(
+            "The agent cannot tell which files only {} has. To see why: {}", name, ctl("files", "missing")
+        )
+        return [] if sole.is_complete else [unknown]
+    lines: list[Line] = []
+    if not sole.answered:
+        known = "It has never reported its files to this head."
+        if sole.as_of:
+            age = max(0.0, time.time() - datetime.fromisoformat(sole.as_of).timestamp())
+            known = f"It last reported its files {format_duration(age)} ago."
+        lines.append(Message("{} could not be asked. {}", name, known))
+    if sole.total:
+        verb = "has" if sole.answered else "had"
+        lines.append(Message("Only {} {} {} that objects refer to:", name, verb, format_count(sole.total, "file")))
+        lines += _list(sole.files, sole.total)
+    if sole.possible_total:
+        lines.append(Message("{} may have the only copy of {}:", name, format_count(sole.possible_total, "file")))
+        lines += _list(sole.possible, sole.possible_total)
+    if sole.unasked:
+        lines.append(
+            Message(
+                "These heads could not be asked, and may have copies: {}.", Message.join(", ", map(head, sole.unasked))
+            )
+        )
+    copy_first = _SYNC_FIRST if sole.can_sync else "Copy them to the other heads first."
+    return [*lines, advice or (copy_first if sole.answered else KEEP_ITS_DISK)]
+
+
+def _list(filenames: Sequence[str], total: int) -> list[Line]:
+    more = total - _MAX_SHOWN
+    shown = [*filenames[:_MAX_SHOWN], *([f"and {more} more"] if more > 0 else [])]
+    return [Verbatim(f"  {text}") for text in shown]

@@ -1,0 +1,127 @@
+"""Formats the figures of a report. A function returns None if its part of the report is not known."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+
+from agent.base.advice import Message, Text, moment
+from agent.base.formatting import format_bytes
+from agent.ctl.display.formats import format_count, format_span
+from agent.doctor.wire import (
+    BackupLine,
+    CertificateLine,
+    DatabaseLine,
+    DatabaseMember,
+    MembersLine,
+    ServicesLine,
+    StoreLine,
+)
+
+
+def format_services(services: ServicesLine | None, word: str) -> Message | None:
+    """Format the count and the pauses. `word` follows the count: programs know it as "up"."""
+    if not services:
+        return None
+    parts: list[Text] = [f"{services.ready} of {services.expected} {word}"]
+    for name, end in services.paused.items():
+        until = moment(f"{end[:16]}Z", "until ")
+        if name == "*":
+            parts.append(Message("restarts paused {}", until))
+        else:
+            parts.append(Message("restarts of {} paused {}", name, until))
+    return Message.join("; ", parts)
+
+
+def format_database(database: DatabaseLine | None, members: MembersLine | None) -> str | None:
+    """Format the kind, the size, and how many voters may fail."""
+    if not database:
+        return None
+    kind = database.kind
+    if database.adopted:
+        kind += " of the site"
+    parts = [kind, format_bytes(database.size)]
+    if members:
+        parts += _count_voters(members)
+    if database.age is not None:
+        parts.append(f"read {database.age:.0f} s ago")
+    return ", ".join(parts)
+
+
+def _count_voters(members: MembersLine) -> Iterator[str]:
+    voters = format_count(members.voters, "voter")
+    if members.unchecked:
+        yield f"{voters}, {members.unchecked} not checked"
+        if failing := members.voters - members.well - members.unchecked:
+            yield f"{failing} failing"
+        return
+    yield f"{members.well} of {voters}"
+    quorum = members.voters // 2 + 1
+    if members.well > quorum:
+        yield f"{members.well - quorum} may fail"
+    else:
+        yield "none may fail"
+
+
+def format_voters(members: MembersLine | None, names: Mapping[str, str]) -> str | None:
+    """Format the names of the voters, each with its problem."""
+    if not members:
+        return None
+    voters = [member for member in members.all if member.voter]
+    return ", ".join(sorted(_format_voter(voter, names.get(voter.head, voter.head)) for voter in voters))
+
+
+def _format_voter(voter: DatabaseMember, name: str) -> str:
+    if voter.lags:
+        return f"{name} (lags)"
+    if voter.unchecked:
+        return f"{name} (not checked)"
+    if not voter.answers:
+        return f"{name} (no answer)"
+    return name
+
+
+def format_store(store: StoreLine | None, *, with_age: bool = False) -> str | None:
+    """Format the use of the disk, and the last scan."""
+    if not store:
+        return None
+    text = f"{store.used:.0f} % used, {format_bytes(store.free)} free"
+    if scan := store.scan:
+        files = format_count(scan.files, "file")
+        when = f"scan {format_span(scan.ago)} ago" if with_age else "last scan"
+        text += f"; {when}: {files}, {scan.unused} unused ({format_bytes(scan.unused_bytes)})"
+    return text
+
+
+def format_trash(store: StoreLine | None) -> str | None:
+    """Format the contents of the trash."""
+    if not store:
+        return None
+    if not store.trash_files:
+        return "empty"
+    return f"{format_count(store.trash_files, 'file')}, {format_bytes(store.trash_bytes)}"
+
+
+def format_certificate(certificate: CertificateLine | None) -> str | None:
+    """Format the expiry of the certificate."""
+    if not certificate:
+        return None
+    return f"good until {certificate.until[:10]} ({format_count(certificate.days, 'day')})"
+
+
+def format_backup(backup: BackupLine | None, now: float) -> str:
+    """Format the size and the age of the newest backup."""
+    when = format_backup_age(backup, now)
+    if not backup:
+        return when
+    return f"{format_bytes(backup.bytes)}, {when}"
+
+
+def format_backup_age(backup: BackupLine | None, now: float) -> str:
+    """Format the age of the newest backup in days. `now` is a Unix time."""
+    if not backup:
+        return "none yet"
+    days = int((now - datetime.fromisoformat(backup.made).timestamp()) // 86400)
+    if days > 0:
+        return f"{format_count(days, 'day')} ago"
+    return "today"

@@ -1,0 +1,55 @@
+"""Formats single values for people: ages, counts and names."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from datetime import datetime
+
+from agent.base.advice import Message, Part
+
+
+def format_age(time: str, now: float) -> str:
+    """Return how long ago a time in RFC 3339 was, such as `3 min` or `in 2 h`. Other text is returned as it is."""
+    try:
+        seconds = now - datetime.fromisoformat(time).timestamp()
+    except (ValueError, OverflowError):
+        return time
+    if seconds <= -2:
+        # The factor keeps a time that was just set to 4 h from being 3 h.
+        return f"in {format_span(-seconds * 1.01)}"
+    return format_span(max(seconds, 0))
+
+
+def format_span(seconds: float) -> str:
+    """Return a duration in the largest unit of which it has two."""
+    for unit, size in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds // size:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
+def natural_key(name: str) -> list[str | int]:
+    """Return the sort key of a name for people: head2 comes before head10, in any letter case."""
+    pieces = re.split(r"([0-9]+)", name.lower())
+    return [int(piece) if index % 2 else piece for index, piece in enumerate(pieces)]
+
+
+def sanitize(text: str) -> str:
+    """Replace control characters, which could change the terminal, by question marks."""
+    if text.isprintable():
+        return text
+    return "".join(char if char.isprintable() else "?" for char in text)
+
+
+def format_count(amount: int, noun: str) -> str:
+    """Format a number of things, such as 1 file or 2 files."""
+    return f"{amount} {noun}" if amount == 1 else f"{amount} {noun}s"
+
+
+def capitalize(message: Message) -> Message:
+    """Return the message with a capital first letter, unless it begins with a command."""
+    first, *rest = message.parts
+    if isinstance(first, Part):
+        first = replace(first, text=first.text[0].upper() + first.text[1:])
+    return Message.of(first, *rest)

@@ -1,0 +1,22 @@
+"""Runs journalctl for the commands that show a journal."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from argparse import Namespace
+
+from agent.ctl.display.errors import CliError
+from agent.log.journal_query import select_newest
+
+MAY_NOT_READ = "you may not read it. Use sudo, or become a member of the group systemd-journal"
+
+
+def run_journalctl(command: list[str], arguments: Namespace) -> None:
+    """Replace this process by journalctl. With --json and without --follow, wait, and raise CliError if it fails."""
+    command = select_newest(command)
+    if arguments.follow or not arguments.json:
+        os.execvp(command[0], command)
+    done = subprocess.run(command, stderr=subprocess.PIPE, text=True, errors="replace", check=False)
+    if done.returncode > 0:
+        raise CliError(f"cannot read the journal: {' '.join(done.stderr.split())}")

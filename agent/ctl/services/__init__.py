@@ -1,1 +1,0 @@
-"""What the commands for services share, and their longer subcommands."""
