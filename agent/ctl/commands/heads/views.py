@@ -155,16 +155,27 @@ def tabulate_down(heads: Sequence[DownHead]) -> Table:
 
 
 def _explain_down(listed: DownList) -> Iterator[Line]:
+    unknown = Message.join(", ", map(head, listed.unknown))
     if not listed.down:
-        yield "No head is down."
+        yield _explain_empty_list(listed, unknown)
     if listed.standing is QuorumState.MINORITY:
         yield _NO_MAJORITY
-    if listed.unknown:
-        yield Message("Unknown: {}.", Message.join(", ", map(head, listed.unknown)))
+    if unknown:
+        yield Message("Unknown: {}.", unknown)
     if not listed.has_quorum:
         yield "The database has no quorum: this is only this head's view, and no head can be removed."
     elif listed.down:
         yield Message("If a head will not come back, remove it with `{}`.", ctl("heads", "evict", "--down"))
+
+
+def _explain_empty_list(listed: DownList, unknown: Message) -> Line:
+    """Only a head with a quorum that hears all others knows that none is down."""
+    undecided = "This head cannot decide alone which heads are down."
+    if not unknown:
+        return "No head is down." if listed.has_quorum else undecided
+    if listed.has_quorum:
+        return Message("No answer from {}, and no verdict yet.", unknown)
+    return Message("No answer from {}. {}", unknown, undecided)
 
 
 def stop_check(check: StopCheck) -> Iterator[Block]:
