@@ -114,7 +114,8 @@ async def test_a_restart_of_the_observer_neither_forgets_nor_repeats_a_loss():
     after.clock.move(60)
     history = LossHistory(after.detector, file, after.clock)
     await history.load()
-    after.receive(OTHER, {PEER: 0.0})
+    after.wait(3, OTHER, heard={PEER: 0.0})
+    assert after.detector.peers[PEER].state == "up"
     after.receive(PEER, crashed=True)
     assert history.count_recent()[PEER] == 1
 
