@@ -6,8 +6,9 @@ import pytest
 
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.commands.objects.copy_wait import count_copies, wait_for_copies
-from agent.ctl.commands.objects.objects import IMAGE, ReceivedObject
+from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
+from agent.ctl.commands.objects.rollout.copies import count_copies, wait_for_copies
+from agent.ctl.commands.objects.views import copy_count
 from agent.ctl.display.errors import CliError
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
@@ -50,7 +51,8 @@ def cluster(*states, head_state="up"):
 )
 def test_the_copies_are_counted(tmp_path, answers, line):
     with scripted(tmp_path, answers) as agent:
-        assert line in str(count_copies(AgentEndpoint(str(agent.socket)), {"content": "f"})[0])
+        (shown,) = copy_count(count_copies(AgentEndpoint(str(agent.socket)), {"content": "f"}))
+    assert line in str(shown)
 
 
 def test_wait_has_a_missing_file_fetched_and_ends_when_all_have_it(tmp_path):
@@ -89,7 +91,7 @@ def test_wait_fails_if_it_cannot_end(tmp_path, answers, options, reason):
 )
 def test_wait_gives_up_on_a_head_that_gets_no_further(tmp_path, answers, reason):
     with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match=f"only on 1 of 2 heads.*{reason}"):
-        wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), patience=0.05)
+        wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), stall_timeout=0.05)
 
 
 def test_wait_ends_with_the_copies_if_the_agent_knows_no_boot_sets(tmp_path):

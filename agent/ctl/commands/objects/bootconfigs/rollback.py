@@ -2,37 +2,43 @@
 
 from __future__ import annotations
 
-from argparse import Namespace
-from typing import Any
+from msgspec import structs
 
 from agent.ctl.client.api import request
-from agent.ctl.commands.objects.object_changes import wait_for_heads
-from agent.ctl.commands.objects.objects import BOOTCONFIG, IMAGE, get_object, list_objects, read_warnings, report_change
-from agent.ctl.commands.shared.command_result import CommandResult
-from agent.ctl.display.blocks import Line, Verbatim
+from agent.ctl.commands.objects.bootconfigs import views
+from agent.ctl.commands.objects.bootconfigs.results import BootconfigRollback
+from agent.ctl.commands.objects.lookup import get_object, list_names
+from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ReceivedObject, read_warnings
+from agent.ctl.commands.objects.rollout.wait import wait_for_heads
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.result import Result
 from agent.images.wire import ROLL_BACK
 
 
-def roll_back(arguments: Namespace) -> CommandResult:
+def roll_back(arguments: Arguments) -> Result[BootconfigRollback]:
     """Restore what a boot configuration booted before its last change."""
-    agent, doing = arguments.agent, f"roll back boot configuration {arguments.name}"
+    agent = arguments.agent
+    doing = f"roll back boot configuration {arguments.name}"
     before = get_object(agent, BOOTCONFIG, arguments.name, doing)
-    images = {image["uid"]: image["name"] for image in list_objects(agent, IMAGE)}
+    image_names = list_names(agent, IMAGE)
     endpoint = ROLL_BACK.at(before.uid).query(dry_run=arguments.dry_run)
     reply = request(agent, endpoint, doing=doing, if_match=before.etag)
-    rollback = reply.data
-    lines: list[Line] = [f"{'This rolls' if arguments.dry_run else 'Rolled'} back {before.label}:"]
-    for field, value in rollback.fields.items():
-        present, former = (_format_value(field, one, images) for one in (before.fields.get(field), value))
-        lines += [Verbatim(f"  {field:<9}  from {present}"), Verbatim(f"  {'':<9}  to   {former}")]
-    verb = "It takes" if arguments.dry_run else "Took"
-    lines += [f"{verb} {filename} from the trash." for filename in rollback.restored]
-    fields = {**before.fields, **rollback.fields, "restored": rollback.restored}
-    result = report_change(fields, lines, read_warnings(reply), changed=not arguments.dry_run)
-    return wait_for_heads(agent, BOOTCONFIG, result) if arguments.wait and result.changed else result
+    answer = reply.data
+    rollback = BootconfigRollback(
+        before=before,
+        after=ReceivedObject(BOOTCONFIG, before.fields | answer.fields),
+        changed_fields=list(answer.fields),
+        restored=answer.restored,
+        image_names=image_names,
+        warnings=read_warnings(reply),
+        is_dry_run=arguments.dry_run,
+    )
+    if arguments.wait and not arguments.dry_run:
+        rollout = wait_for_heads(agent, rollback.after, _to_result(rollback))
+        rollback = structs.replace(rollback, rollout=rollout)
+    return _to_result(rollback)
 
 
-def _format_value(field: str, value: Any, images: dict[str, str]) -> str:
-    if isinstance(value, dict):
-        return str(value["filename"])
-    return (images.get(value, value) if field == "image" else value) or "-"
+def _to_result(rollback: BootconfigRollback) -> Result[BootconfigRollback]:
+    fields = {**rollback.after.fields, "restored": rollback.restored, "warnings": list(map(str, rollback.warnings))}
+    return Result(rollback, views.bootconfig_rollback, json=fields, changed=not rollback.is_dry_run)

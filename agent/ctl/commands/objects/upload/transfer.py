@@ -15,7 +15,7 @@ from agent.base.endpoint import Data, Endpoint, Meta
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.client.connection import AgentEndpoint, begin_request, send_request
 from agent.ctl.client.failures import DOCTOR_HINT, connection_error, parse_envelope
-from agent.ctl.commands.objects.local_file import InputFile
+from agent.ctl.commands.objects.upload.input_file import InputFile
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.progress import show_transfer
 
@@ -46,7 +46,9 @@ def upload_object(
             yield from file.blocks("upload")
         yield f"\r\n--{boundary}--\r\n".encode()
 
-    headers = {"Content-Type": f"multipart/mixed; boundary={boundary}"} | ({"If-Match": if_match} if if_match else {})
+    headers = {"Content-Type": f"multipart/mixed; boundary={boundary}"}
+    if if_match:
+        headers["If-Match"] = if_match
     return send_body(agent, endpoint, headers, iter_pieces(), doing)
 
 
@@ -112,4 +114,6 @@ def stored_checksum(agent: AgentEndpoint, download: Endpoint[bytes], size: int |
                     progress.advance(len(block))
         except (OSError, http.client.HTTPException) as err:
             raise connection_error(err, agent, doing) from None
-    return None if response.length else hasher.checksum
+    if response.length:  # The connection ended before the file did.
+        return None
+    return hasher.checksum

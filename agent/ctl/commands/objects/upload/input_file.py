@@ -44,8 +44,11 @@ class InputFile(ABC):
 
     def blocks(self, verb: str, *algorithms: str) -> Generator[bytes, None, None]:
         """Yield the content and show the progress. Afterwards its checksums of these algorithms are known."""
-        needed = {*algorithms, *(self.expected[:1] if self.expected else ())} - self._checksums.keys()
-        hashers, done = [Hasher(algorithm) for algorithm in needed], 0
+        needed = set(algorithms)
+        if self.expected:
+            needed.add(self.expected.algorithm)
+        hashers = [Hasher(algorithm) for algorithm in needed - self._checksums.keys()]
+        done = 0
         with show_transfer(f"{verb} {os.path.basename(self.path)}", self.size) as progress:
             while block := self._read(done):
                 for hasher in hashers:
@@ -83,7 +86,8 @@ class _RegularFile(InputFile):
         if offset == size:
             return b""
         with _explain_errors(self.path):
-            block, now = os.pread(self._fd, min(BLOCK_BYTES, size - offset), offset), os.fstat(self._fd)
+            block = os.pread(self._fd, min(BLOCK_BYTES, size - offset), offset)
+            now = os.fstat(self._fd)  # After the read, so that a write during it is noticed.
         if not block or (now.st_size, now.st_mtime_ns) != (size, self._status.st_mtime_ns):
             raise CliError(f"cannot read {self.path}: it changed while it was read. Try again when it is complete")
         return block
@@ -96,14 +100,16 @@ class _StandardInput(InputFile):
         super().__init__("standard input", None)
         if sys.stdin.isatty():
             raise CliError(f"cannot read {self.path}: it is a terminal. Pipe the file in", ExitStatus.USAGE)
-        self._first, self._offset = self._read_block(), 0
+        self._first = self._read_block()
+        self._offset = 0
         if not self._first:
             raise CliError(f"cannot use {self.path}: it is empty")
 
     @override
     def _read(self, offset: int) -> bytes:
         assert offset == self._offset, "a stream can be read only once"
-        block, self._first = self._first or self._read_block(), b""
+        block = self._first or self._read_block()
+        self._first = b""
         self._offset += len(block)
         return block
 
@@ -120,7 +126,7 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> InputF
     if path == STANDARD_INPUT:
         return _StandardInput()
     if path and not path.startswith(("./", "../")) and not os.path.lexists(path):
-        if not path.startswith("/") and (found := find_in_store(agent, path)):
+        if not path.startswith("/") and (found := _find_in_store(agent, path)):
             path = found.path
         else:
             _check_not_in_trash(agent, path)
@@ -131,9 +137,10 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> InputF
             raise CliError(f"cannot read {path}: it is not a regular file{hint}")
         if not status.st_size:
             raise CliError(f"cannot use {path}: it is empty")
-        stack.callback(os.close, fd := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+        fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        stack.callback(os.close, fd)
     file = _RegularFile(path, fd)
-    found = find_in_store(agent, os.path.realpath(path))
+    found = _find_in_store(agent, os.path.realpath(path))
     if found and (found.inode, found.size) == (status.st_ino, file.size):  # The socket may be another machine's.
         file.in_store = found
     return file
@@ -141,14 +148,15 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> InputF
 
 def _check_not_in_trash(agent: AgentEndpoint, path: str) -> None:
     for file in request(agent, LIST_TRASH, doing=f"use {path}").data:
-        if path == (name := file.filename) or (path.startswith("/") and path.endswith(f"/{name}")):
+        name = file.filename
+        if path == name or (path.startswith("/") and path.endswith(f"/{name}")):
             restore = ctl("files", "restore", "--", name)
             raise CliError(
                 Message("cannot read {}: it does not exist, but the trash has {}. Run: {}", path, name, restore)
             )
 
 
-def find_in_store(agent: AgentEndpoint, name: str) -> FileInStore | None:
+def _find_in_store(agent: AgentEndpoint, name: str) -> FileInStore | None:
     """Describe a regular file of this head's store, by its name there or its absolute path. None for any other."""
     return request(agent, FIND_IN_STORE.query(filename=name), doing=f"use {name}").data
 

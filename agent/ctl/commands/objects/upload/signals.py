@@ -18,8 +18,10 @@ def unwind_on_signals() -> Iterator[None]:
         if len(received) == 1:  # A lost session can send two.
             raise KeyboardInterrupt
 
-    numbers = (signal.SIGHUP, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
-    handled = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]  # Not under nohup.
+    handled = []
+    if threading.current_thread() is threading.main_thread():  # No other thread may set a handler.
+        # A signal that is ignored, as under nohup, stays ignored.
+        handled = [number for number in (signal.SIGHUP, signal.SIGTERM) if signal.getsignal(number) is signal.SIG_DFL]
     for number in handled:
         signal.signal(number, interrupt)
     try:

@@ -9,11 +9,13 @@ from agent.base.advice import Message, ctl
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.commands.objects.content_client import send_body
-from agent.ctl.commands.objects.local_file import InputFile
-from agent.ctl.commands.objects.objects import Fields, ObjectKind, ReceivedObject, list_objects
+from agent.ctl.commands.objects.lookup import list_names
+from agent.ctl.commands.objects.records import ObjectKind, ReceivedObject
+from agent.ctl.commands.objects.upload.input_file import InputFile
+from agent.ctl.commands.objects.upload.transfer import send_body
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import print_error
+from agent.images.wire import Fields
 
 _DESCRIPTION = "It holds the files of an upload for a moment. If no command runs any more, remove it."
 
@@ -28,7 +30,7 @@ def upload_aside(
     agent: AgentEndpoint, kind: ObjectKind, name: str, files: Mapping[str, InputFile], doing: str
 ) -> Iterator[Fields]:
     """Upload the files into a temporary object, and yield their references for the real one. Raises CliError."""
-    taken = {one["name"] for one in list_objects(agent, kind)}
+    taken = set(list_names(agent, kind).values())
     name = f"{name[:200]}~"  # The names of its files leave out this character.
     while name in taken:
         name += "~"

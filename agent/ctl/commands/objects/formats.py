@@ -1,0 +1,58 @@
+"""Formats the cells and sentences that the views of all kinds of objects share."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+
+from agent.base.advice import Message, Part, Text, head, moment
+from agent.base.formatting import format_bytes
+from agent.boot.wire import SetHeads
+from agent.copies.platform_commands import help_command
+from agent.ctl.commands.objects.records import ObjectKind, RecordedFile
+
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)")
+
+
+def format_size(file: RecordedFile | None) -> str | None:
+    """Format the size of a file. None without a file."""
+    if file is None:
+        return None
+    if file.size is None:
+        return "unknown"
+    return format_bytes(file.size)
+
+
+def recorded_time(mtime: str | None) -> Part | None:
+    """Return the `mtime` of a reference to a file, if it is a time. A client can set any text."""
+    return moment(mtime) if mtime and _TIME.fullmatch(mtime) else None
+
+
+def format_in_force(boot_set: SetHeads | None) -> str | None:
+    """Format the number of heads on which a set is in force. None without a set."""
+    if boot_set is None:
+        return None
+    serving = len(boot_set.in_force)
+    return f"{serving} of {serving + len(boot_set.behind)}"
+
+
+def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
+    """Return a sentence for each head on which one of the sets is not in force."""
+    return [
+        Message("{} does not serve the current version of {}: {}.", head(uid, "Head "), boot_set.name, reason)
+        for boot_set in sets
+        for uid, reason in boot_set.behind.items()
+    ]
+
+
+def format_warnings(warnings: Iterable[Text]) -> list[Message]:
+    """Return a line for each warning."""
+    return [Message("Warning: {}", warning) for warning in warnings]
+
+
+def format_list_footer(kind: ObjectKind, platform_command: str | None, *, is_empty: bool) -> Iterator[Text]:
+    """Yield the line below a table of objects, if it needs one."""
+    if platform_command:
+        yield Message("The platform's objects are not listed. For them, run: {}", help_command(platform_command))
+    elif is_empty:
+        yield f"There is no {kind.noun}."

@@ -1,0 +1,59 @@
+"""cw-headctl images prune and restore."""
+
+from __future__ import annotations
+
+import re
+
+from agent.ctl.client.api import request
+from agent.ctl.commands.objects.images import views
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
+from agent.ctl.display.result import Result
+from agent.images.wire import PRUNE, UNDO_PRUNE, PruneRequest, PruneResult, RestoreImagesRequest, UndoResult
+
+_DOING = "prune images"
+
+
+def prune(arguments: Arguments) -> Result[PruneResult]:
+    """Show the plan, ask, and delete those images of the plan that are still unused."""
+    _check_has_unit(arguments.older_than.strip())
+    planned = request(arguments.agent, PRUNE.query(dry_run=True), PruneRequest(arguments.older_than), doing=_DOING)
+    plan = Result(planned.data, views.prune_plan, json=planned.raw_data, changed=False)
+    if arguments.dry_run or not plan.value.images:
+        return plan
+    arguments.display.confirm(_DOING, plan)
+    revisions = {image.uid: image.revision or 0 for image in plan.value.images}
+    try:
+        reply = request(arguments.agent, PRUNE, PruneRequest(arguments.older_than, revisions), doing=_DOING)
+    except CliError as err:
+        err.changed = err.code == "partly-pruned"
+        raise
+    done = reply.data
+    # --json also lists the images that the plan has kept. They do not count for the exit status.
+    kept = reply.raw_data["kept"] + planned.raw_data["kept"]
+    return Result(
+        done,
+        views.prune_done,
+        json={**reply.raw_data, "kept": kept},
+        exit_status=degraded_if(done.kept),
+        changed=bool(done.images),
+    )
+
+
+def _check_has_unit(duration: str) -> None:
+    """Raise CliError for a bare number other than 0. The agent would read it as seconds."""
+    if re.fullmatch(r"[\d.]*[1-9][\d.]*", duration):
+        raise CliError(f"cannot {_DOING}: --older-than needs a unit, such as {duration}d for days", ExitStatus.USAGE)
+
+
+def restore(arguments: Arguments) -> Result[UndoResult]:
+    """Undo a prune. Degraded if an image stays deleted, or lacks its file."""
+    reply = request(arguments.agent, UNDO_PRUNE, RestoreImagesRequest(arguments.prune), doing="undo the prune")
+    undo = reply.data
+    return Result(
+        undo,
+        views.prune_undone,
+        json=reply.raw_data,
+        exit_status=degraded_if(undo.kept or undo.missing),
+        changed=bool(undo.images or undo.files),
+    )

@@ -1,0 +1,160 @@
+"""The output of `images ls`, `prune` and `restore`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from agent.base.advice import Message, Text, ctl
+from agent.base.formatting import format_bytes, format_duration, join_some
+from agent.ctl.commands.objects.formats import format_size, recorded_time
+from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
+from agent.ctl.commands.shared.unasked_heads import format_unasked
+from agent.ctl.display.blocks import Block, Prose, Table, age
+from agent.ctl.display.formats import format_count
+from agent.images.wire import ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
+
+
+def image_list(listed: ImageList) -> Iterator[Block]:
+    """Render all images, with their users and their copies."""
+    if not listed.images and not listed.is_degraded:
+        yield "There is no image."
+        return
+    rows = [_make_row(image, listed.copies) for image in listed.images]
+    yield Table(("name", "size", "age", Prose("used by"), "copies"), rows)
+    if listed.usage_failure is not None:
+        yield Message("Warning: {}", listed.usage_failure)
+    if unused := [image for image in listed.images if image.usage and image.usage.unused_for is not None]:
+        yield Message("{} of {} unused. To see them: {}", len(unused), len(rows), ctl("images", "ls", "--unused"))
+
+
+def _make_row(image: ListedImage, copies: ImageCopies) -> tuple[object, ...]:
+    size = format_size(image.content)
+    recorded = recorded_time(image.content.mtime) if image.content else None
+    heads = _format_copies(image.filename, copies)
+    usage = image.usage
+    if usage is None:
+        return image.name, size, recorded, "unknown", heads
+    if usage.size is not None:
+        size = format_bytes(usage.size)
+    # The recorded time comes first, because it is the same on all heads.
+    return _label(usage), size, recorded or age(usage.modified), _format_usage(usage), heads
+
+
+def _label(image: ImageUsage) -> str:
+    name = image.name or image.uid
+    if image.source == "platform":
+        return f"{name} (platform)"
+    return name
+
+
+def _format_usage(image: ImageUsage) -> str:
+    if image.unused_for is None:
+        users = dict.fromkeys(map(_format_user, image.used_by))
+        return join_some(list(users)) or "none (frozen)"
+    if image.file_booted_by:
+        return f"{image.file_booted_by} (only its file)"
+    return f"unused for {format_duration(image.unused_for)}"
+
+
+def _format_user(user: ImageUser) -> str:
+    name = user.name or user.uid
+    if user.kind == "image":
+        return f"{name} (child)"
+    return name
+
+
+def _format_copies(filename: str, copies: ImageCopies) -> str | None:
+    if not filename:
+        return None
+    holders = copies.holders.get(filename)
+    if holders is None:
+        return "unknown"
+    text = f"{len(holders.present)} of {copies.head_count}"
+    if holders.unknown:
+        text += f", {len(holders.unknown)} unknown"
+    return text
+
+
+def unused_images(unused: UnusedImages) -> Iterator[Block]:
+    """Render the unused images, and the commands that delete them."""
+    images = unused.images
+    if not images:
+        yield "No image is unused."
+        return
+    yield _make_unused_table(images)
+    for image in images:
+        if image.file_booted_by:
+            yield f"Boot configuration {image.file_booted_by} names the file of {_label(image)}."
+    for image in images:
+        if image.command and not image.file_booted_by:
+            deletion = Message.from_steps(image.command_steps, image.command)
+            yield Message("To delete the platform's {}, run: {}", image.name or image.uid, deletion)
+    total = f"{format_count(len(images), 'unused image')}, {format_bytes(unused.freed_bytes)} to free."
+    if any(image.source == "agent" for image in images):
+        yield Message("{} To delete the old ones: {}", total, ctl("images", "prune", "--older-than", "30d"))
+    else:
+        yield total
+
+
+def _make_unused_table(images: Sequence[ImageUsage]) -> Table:
+    """Return a table that begins with the images that free the most."""
+    rows = []
+    for image in sorted(images, key=lambda image: image.frees or 0, reverse=True):
+        size = None if image.size is None else format_bytes(image.size)
+        rows.append((_label(image), size, format_duration(image.unused_for or 0), format_bytes(image.frees or 0)))
+    return Table(("name", "size", "unused for", "frees"), rows)
+
+
+def prune_plan(plan: PruneResult) -> Iterator[Block]:
+    """Render what a prune would delete, and what it keeps."""
+    yield _make_unused_table(plan.images)
+    yield from _describe_kept("Kept", plan.kept)
+    yield from format_unasked(plan.unasked)
+    if plan.younger:
+        yield f"Not old enough: {format_count(plan.younger, 'unused image')}."
+    if plan.images:
+        yield f"Unused for {format_duration(plan.older_than)} or more: {_format_total(plan)}."
+    else:
+        yield "Nothing to prune."
+
+
+def prune_done(done: PruneResult) -> Iterator[Block]:
+    """Render what a prune has deleted, how to undo it, and how to free the space."""
+    yield from _describe_kept("Not pruned:", done.kept)
+    yield from format_unasked(done.unasked)
+    if not done.prune:
+        return
+    yield Message("Pruned {}. To undo it on this head: {}", _format_total(done), ctl("images", "restore", done.prune))
+    yield Message(
+        "The files cannot be removed for {}. After that, to move them to the trash: {}",
+        format_duration(done.min_age),
+        ctl("--all-heads", "files", "rm"),
+    )
+    yield f"They can be restored from there for {format_duration(done.trash_ttl)}, or less if the disk gets full."
+
+
+def prune_undone(undo: UndoResult) -> Iterator[Block]:
+    """Render what has come back, and what has not."""
+    if not (undo.images or undo.files or undo.kept or undo.missing):
+        yield "All its images exist."
+    for image in undo.images:
+        yield f"Restored image {image.name or image.uid}"
+    for filename in undo.files:
+        yield f"Restored {filename} from the trash"
+    yield from _describe_kept("Not restored:", undo.kept)
+    if undo.missing:
+        names = ", ".join(undo.missing)
+        yield Message("Missing or corrupt on this head: {}. To see who has them: {}", names, ctl("status"))
+
+
+def _format_total(result: PruneResult) -> str:
+    return f"{format_count(len(result.images), 'image')}, {format_bytes(result.bytes)} to free"
+
+
+def _describe_kept(label: str, images: Sequence[KeptImage]) -> Iterator[Text]:
+    for image in images:
+        line = f"{label} {image.name or image.uid}: it {image.reason}."
+        if deletion := Message.from_steps(image.command_steps, image.command or ""):
+            yield Message("{} To delete it, run: {}", line, deletion)
+        else:
+            yield line

@@ -1,0 +1,1 @@
+"""Follows the files and the boot sets of an object to all heads."""

@@ -1,0 +1,162 @@
+"""How many heads have the files of an object, and the wait of `--wait` until all do."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from agent.base.advice import Message, Text, ctl, head, operands
+from agent.copies.wire import LIST_HOLDERS, SHOW_JOB, SYNC, FileHolders, SyncRequest
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.objects.lookup import get_object
+from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
+from agent.ctl.commands.objects.results import CopyCount
+from agent.ctl.commands.objects.rollout.polling import ANSWER_TIMEOUT, STALL_TIMEOUT, PollTimer
+from agent.ctl.display.errors import CliError
+from agent.ctl.display.formats import format_count
+from agent.heads.wire import LIST_HEADS
+from agent.peers.head_status import HeadState
+
+_DOING = "ask which heads have the files"
+
+
+class HolderReport(Struct, frozen=True):
+    """The uids of the heads that store files, each with why it did not answer, and the holders by filename."""
+
+    heads: dict[str, str | None]
+    files: dict[str, FileHolders]
+
+    def holders_of(self, filename: str) -> FileHolders:
+        """Return the holders of a file. One that the report lacks has none."""
+        return self.files.get(filename, FileHolders(filename))
+
+
+class FetchObstacle(Struct, frozen=True):
+    """Why a head does not get a file. `is_final`: to wait does not help."""
+
+    reason: Text
+    is_final: bool = False
+
+
+def count_copies(agent: AgentEndpoint, filenames: Mapping[str, str]) -> CopyCount:
+    """Return the holders of files, which are given by field. It never fails, because the change is already made."""
+    if not filenames:
+        return CopyCount()
+    try:
+        report = _request_holders(agent)
+    except CliError as err:
+        return CopyCount(failure=err.reason)
+    return CopyCount({field: report.holders_of(filename) for field, filename in filenames.items()}, len(report.heads))
+
+
+def wait_for_copies(agent: AgentEndpoint, stored: ReceivedObject, stall_timeout: float = STALL_TIMEOUT) -> int | None:
+    """Wait until all heads have the files of an object, and those of its image.
+
+    Returns the number of heads, or None if there is no file. Raises CliError when the heads that lack a file get no
+    further, or after `agent.timeout`.
+    """
+    filenames = _list_needed_files(agent, stored)
+    if not filenames:
+        return None
+    watch = _HeadWatch(agent)
+    last_poll = time.monotonic()
+    timer = PollTimer(last_poll, agent.timeout)
+    stalled_for: dict[str, float] = defaultdict(float)
+    while True:
+        report = _request_holders(agent)
+        lacking = watch.find_lacking(report, filenames)
+        if not lacking:
+            return len(report.heads)
+        now = time.monotonic()
+        blocked = {uid: obstacle for uid, obstacle in lacking.items() if obstacle}
+        for uid in blocked:
+            # The time is never reset: a sync that fails again and again looks like progress at each start.
+            stalled_for[uid] += now - last_poll
+        stuck = [uid for uid, obstacle in blocked.items() if obstacle.is_final or stalled_for[uid] >= stall_timeout]
+        if now >= timer.deadline or len(stuck) == len(lacking):
+            raise _give_up(stored, len(report.heads), lacking)
+        timer.sleep(now)
+        last_poll = now
+
+
+def _list_needed_files(agent: AgentEndpoint, stored: ReceivedObject) -> list[str]:
+    files = list(stored.files.values())
+    if stored.image_uid:
+        files += get_object(agent, IMAGE, stored.image_uid, "wait for its image").files.values()
+    return list(dict.fromkeys(file.filename for file in files))
+
+
+def _request_holders(agent: AgentEndpoint) -> HolderReport:
+    reply = request(agent, LIST_HOLDERS, doing=_DOING, timeout=ANSWER_TIMEOUT)
+    heads = {uid: answer.reason for uid, answer in reply.meta["heads"].items()}
+    return HolderReport(heads, {file.filename: file for file in reply.data})
+
+
+def _give_up(stored: ReceivedObject, total: int, obstacles: Mapping[str, FetchObstacle | None]) -> CliError:
+    timed_out = FetchObstacle("it did not finish before --timeout expired")
+    reasons = [
+        Message(" {}: {}.", head(uid, "Head "), (obstacle or timed_out).reason) for uid, obstacle in obstacles.items()
+    ]
+    count = f"{total - len(obstacles)} of {format_count(total, 'head')}"
+    again = Message(" To wait again: {}", ctl(stored.kind.plural, "set", stored.argument, "--wait"))
+    reason = Message("{} is recorded, but its files are only on {}.", stored.label, count)
+    return CliError(Message.of(reason, *reasons, again), code="not-ready")
+
+
+class _HeadWatch:
+    """Follows the heads that lack files. It starts a sync on one that does not fetch a file by itself."""
+
+    def __init__(self, agent: AgentEndpoint) -> None:
+        self._agent = agent
+        self._jobs: dict[str, str] = {}
+        """The ids of the running syncs, by the uid of their head."""
+
+    def find_lacking(self, report: HolderReport, filenames: Sequence[str]) -> dict[str, FetchObstacle | None]:
+        """Return the uids of the heads that lack one of the files, each with its obstacle if it has one."""
+        files = [report.holders_of(filename) for filename in filenames]
+        lacking = {}
+        for uid, silence in report.heads.items():
+            if absent := [file for file in files if uid not in file.present]:
+                lacking[uid] = self._find_obstacle(uid, absent, silence)
+        return lacking
+
+    def _find_obstacle(self, uid: str, files: list[FileHolders], silence: str | None) -> FetchObstacle | None:
+        """Return what keeps a head from getting these files. None while it works on them."""
+        if silence:
+            heads = request(self._agent, LIST_HEADS, doing=_DOING, timeout=ANSWER_TIMEOUT).data
+            return FetchObstacle(silence, is_final=uid in heads and heads[uid].state == HeadState.DOWN)
+        if damaged := [file.filename for file in files if uid in file.damaged]:
+            repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
+            return FetchObstacle(
+                Message("its copy of {} differs (to replace it: {})", damaged[0], repair), is_final=True
+            )
+        if missing := tuple(file.filename for file in files if uid in file.missing):
+            return self._sync(uid, missing)
+        if unknown := [file.filename for file in files if uid not in (*file.fetching, *file.unread)]:
+            return FetchObstacle(f"it cannot check its copy of {unknown[0]}, or another command has replaced the file")
+        return None
+
+    def _sync(self, uid: str, filenames: tuple[str, ...]) -> FetchObstacle | None:
+        """Start a sync on a head, or poll the one that runs. Return None while it runs."""
+        agent = self._agent.on(uid)
+        doing = "fetch the files"
+        running = self._jobs.pop(uid, None)
+        try:
+            if running:
+                reply = request(agent, SHOW_JOB.at(running), doing=doing, timeout=ANSWER_TIMEOUT)
+            else:
+                body = SyncRequest(filenames)
+                reply = request(agent, SYNC, body, doing=doing, timeout=ANSWER_TIMEOUT)
+        except CliError as err:
+            return FetchObstacle(err.reason)
+        job = reply.data
+        if job.running:
+            self._jobs[uid] = job.id
+            return None
+        if failed := next((file for file in job.files if file.cause), None):
+            return FetchObstacle(Message("it cannot fetch {}: {}", failed.filename, failed.explanation))
+        return FetchObstacle(Message.from_steps(job.reason_steps, job.reason or "it still reports a missing file"))
