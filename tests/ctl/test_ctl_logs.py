@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.cli.parser import parse_arguments
-from agent.ctl.commands.logs.options import journalctl_command
+from agent.ctl.commands.logs.journal import journalctl_command
 from agent.log.journal_query import is_start_time
 from tests.support.ctl.running import TWO, ctl
 from tests.support.ctl.scripted_agent import scripted

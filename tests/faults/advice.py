@@ -7,7 +7,7 @@ import subprocess
 
 from agent.ctl.cli.parser import parse_arguments
 from agent.ctl.cli.watch import WATCHABLE
-from agent.ctl.commands.logs.options import journalctl_command
+from agent.ctl.commands.logs.journal import journalctl_command
 from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import ctl
 

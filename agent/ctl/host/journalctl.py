@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import os
 import subprocess
-from argparse import Namespace
 
 from agent.ctl.display.errors import CliError
 from agent.log.journal_query import select_newest
 
 MAY_NOT_READ = "you may not read it. Use sudo, or become a member of the group systemd-journal"
+JSON_OPTIONS = ("--output=json", "--quiet", "--all")
+"""Only JSON lines, and no null for a long field."""
 
 
-def run_journalctl(command: list[str], arguments: Namespace) -> None:
+def run_journalctl(command: list[str], *, follow: bool, as_json: bool) -> None:
     """Replace this process by journalctl. With --json and without --follow, wait, and raise CliError if it fails."""
     command = select_newest(command)
-    if arguments.follow or not arguments.json:
+    if follow or not as_json:
         os.execvp(command[0], command)
     done = subprocess.run(command, stderr=subprocess.PIPE, text=True, errors="replace", check=False)
     if done.returncode > 0:

@@ -57,7 +57,7 @@ def show_journal(arguments: Namespace) -> None:
         )
         command = unit_journal_command(units, lines, since, follow=arguments.follow, user_units=user_units)
         if arguments.json:
-            run_journalctl([*command, "--output=json", "--quiet", "--all"], arguments)
+            run_journalctl([*command, "--output=json", "--quiet", "--all"], follow=arguments.follow, as_json=True)
         else:
             _print_as_text(select_newest(command))
         return
