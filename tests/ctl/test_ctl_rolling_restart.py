@@ -14,7 +14,7 @@ from msgspec import to_builtins
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.service_decoding import to_details
-from agent.ctl.commands.services.readiness import check_restart
+from agent.ctl.commands.services.rolling.readiness import check_restart
 from agent.ctl.display.errors import ExitStatus
 from agent.heads.wire import StopCheck, StopObstacle
 from agent.services.state.facts import Health, ServiceFacts

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
-from agent.ctl.commands.services.logs import format_entry
+from agent.ctl.client.api import decode
+from agent.ctl.commands.services.results import JournalEntry
+from agent.ctl.commands.services.views import format_entry
 from agent.services.journal.reader import parse_entry
 
 
@@ -25,6 +27,6 @@ from agent.services.journal.reader import parse_entry
 )
 def test_every_form_of_a_message_is_printed_as_text(message: Any, printed: list[str]) -> None:
     entry = {"__REALTIME_TIMESTAMP": "1798302641623990", "SYSLOG_IDENTIFIER": "dhcpd", "_PID": "7", "MESSAGE": message}
-    lines = format_entry(parse_entry(json.dumps(entry).encode()))
+    lines = format_entry(decode(parse_entry(json.dumps(entry).encode()), JournalEntry))
     start = lines[0].index("dhcpd[7]: ") + len("dhcpd[7]: ")
     assert [line[start:] for line in lines] == printed

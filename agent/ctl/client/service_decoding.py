@@ -8,6 +8,8 @@ from functools import reduce
 from itertools import groupby
 from typing import Any
 
+from msgspec import Struct
+
 from agent.base.advice import Command, Message, command
 from agent.ctl.client.api import decode
 from agent.doctor.finding import Level
@@ -16,9 +18,49 @@ from agent.services.wire import Service, ServiceDetails, ServiceResult
 _STATES = {"activating": "starting", "deactivating": "stopping", "failed": "failed", "inactive": "stopped"}
 
 
-def has_state(row: dict[str, Any]) -> bool:
-    """Return whether the agent has assessed the service. An agent of 0.2 sends only systemd's states."""
-    return "state" in row
+class ReceivedRow(Struct, frozen=True):
+    """A row of GET /head/services or of an event. It is decoded on demand, so that --json can pass on any row."""
+
+    raw: dict[str, Any]
+
+    @property
+    def name(self) -> str:
+        """The name of the service."""
+        return str(self.raw["name"])
+
+    @property
+    def unit(self) -> str:
+        """The name of its unit."""
+        return str(self.raw["unit"])
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the service was removed. Such a row has only the two names, and cannot be decoded."""
+        return "active_state" not in self.raw
+
+    @property
+    def has_state(self) -> bool:
+        """Whether the agent has assessed the service. An agent of 0.2 sends only systemd's states."""
+        return "state" in self.raw
+
+    def decode(self) -> Service:
+        """Return the service. Raises ValueError if the row has another form."""
+        return to_service(self.raw)
+
+
+class ReceivedDetails(Struct, frozen=True):
+    """The data of GET /head/service/NAME. It is decoded on demand: `show` and `logs` work with any form of it."""
+
+    raw: dict[str, Any]
+
+    @property
+    def row(self) -> ReceivedRow:
+        """The service as the list has it."""
+        return ReceivedRow(self.raw["service"])
+
+    def decode(self) -> ServiceDetails:
+        """Return the details. Raises ValueError if they have another form."""
+        return to_details(self.raw)
 
 
 def to_service(row: dict[str, Any]) -> Service:
@@ -28,29 +70,27 @@ def to_service(row: dict[str, Any]) -> Service:
 
 def to_details(details: dict[str, Any]) -> ServiceDetails:
     """Decode the data of GET /head/service/NAME."""
-    service = _complete(details["service"])
-    if not has_state(details["service"]) and service["sub_state"].startswith("auto-restart"):
-        service["state"] = "crashing"
-    elif not has_state(details["service"]) and service["state"] == "stopped" and details["triggers"]:
-        service["state"] = "idle"
+    row = ReceivedDetails(details).row
+    service = _complete(row.raw)
+    if not row.has_state:
+        if service["sub_state"].startswith("auto-restart"):
+            service["state"] = "crashing"
+        elif service["state"] == "stopped" and details["triggers"]:
+            service["state"] = "idle"
     return decode({"journal": (), **details, "service": service}, ServiceDetails)
 
 
 def to_results(data: list[dict[str, Any]]) -> list[ServiceResult]:
     """Decode the data of POST /head/services. An agent of 0.2 does not tell what has changed."""
-    results = [
-        {
-            "changed": True,
-            **one,
-            "actions": [{"changed": step["result"] != "skipped", **step} for step in one["actions"]],
-        }
-        for one in data
-    ]
+    results = []
+    for service in data:
+        actions = [{"changed": step["result"] != "skipped", **step} for step in service["actions"]]
+        results.append({"changed": True, **service, "actions": actions})
     return decode(results, list[ServiceResult])
 
 
 def _complete(row: dict[str, Any]) -> dict[str, Any]:
-    if not has_state(row):
+    if not ReceivedRow(row).has_state:
         return _assess(row)
     if row["command"] and "command_steps" not in row:  # 0.3.0. --head and --dev must adapt its command, too.
         parts = groupby(shlex.split(row["command"]), "&&".__eq__)

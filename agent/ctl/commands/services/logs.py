@@ -4,69 +4,48 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
-from argparse import ArgumentTypeError, Namespace
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from agent.base.advice import Command, Message
-from agent.base.argparse_internals import Subparsers
 from agent.base.formatting import strip_colours
+from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.event_stream import read_events
 from agent.ctl.client.service_lookup import find_logged_units
-from agent.ctl.commands.services.names import SERVICE_HELP, ServiceNames
-from agent.ctl.commands.shared.declaration import add_command
-from agent.ctl.commands.shared.options import add_since_option
-from agent.ctl.display.blocks import Line, Verbatim
+from agent.ctl.commands.services import views
+from agent.ctl.commands.services.results import JournalEntry
+from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
-from agent.ctl.display.formats import capitalize, sanitize
-from agent.ctl.host.journalctl import MAY_NOT_READ, run_journalctl
-from agent.log.journal_query import (
-    DEFAULT_LINES,
-    can_read_journal,
-    has_output,
-    is_line_count,
-    select_newest,
-    unit_journal_command,
-)
+from agent.ctl.display.formats import sanitize
+from agent.ctl.host.journalctl import JSON_OPTIONS, MAY_NOT_READ, run_journalctl
+from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output, select_newest, unit_journal_command
 from agent.services.wire import READ_JOURNAL
 
 _DOING = "read the journal"
 
 
-def add_logs_command(commands: Subparsers) -> None:
-    """Add `services logs`."""
-    logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
-    logs.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
-    logs.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
-    text = f"how many, or all (default: {DEFAULT_LINES}, and all with --since)"
-    logs.add_argument("--lines", "-n", metavar="N", type=_line_count, help=text)
-    add_since_option(logs)
-
-
-def show_journal(arguments: Namespace) -> None:
+def show_journal(arguments: Arguments) -> None:
     """Run journalctl, or print the lines that the agent sends."""
-    agent, user_units = arguments.agent, arguments.has_user_units
-    since = arguments.since
-    lines = arguments.lines or ("all" if since else DEFAULT_LINES)
-    if not agent.head and can_read_journal(user_units=user_units):
-        units = find_logged_units(
-            agent,
-            arguments.service,
-            lambda unit: has_output(unit_journal_command([unit], "1", follow=False, user_units=user_units)),
-        )
-        command = unit_journal_command(units, lines, since, follow=arguments.follow, user_units=user_units)
-        if arguments.json:
-            run_journalctl([*command, "--output=json", "--quiet", "--all"], follow=arguments.follow, as_json=True)
-        else:
-            _print_as_text(select_newest(command))
-        return
-    is_empty = True
-    for entry in request_entries(agent, arguments.service, lines, since, follow=arguments.follow):
-        print(*[json.dumps(entry)] if arguments.json else format_entry(entry), sep="\n", flush=True)
-        is_empty = False
-    if is_empty and not arguments.json:
-        print("-- No entries --")
+    default_lines = "all" if arguments.since else DEFAULT_LINES
+    lines = arguments.lines or default_lines
+    if not arguments.agent.head and can_read_journal(user_units=arguments.has_user_units):
+        _show_with_journalctl(arguments, lines)
+    else:
+        _show_through_agent(arguments, lines)
+
+
+def _show_with_journalctl(arguments: Arguments, lines: str) -> None:
+    user_units = arguments.has_user_units
+
+    def has_lines(unit: str) -> bool:
+        return has_output(unit_journal_command([unit], "1", follow=False, user_units=user_units))
+
+    units = find_logged_units(arguments.agent, arguments.service, has_lines)
+    command = unit_journal_command(units, lines, arguments.since, follow=arguments.follow, user_units=user_units)
+    if arguments.json:
+        run_journalctl([*command, *JSON_OPTIONS], follow=arguments.follow, as_json=True)
+    else:
+        _print_as_text(select_newest(command))
 
 
 def _print_as_text(command: Sequence[str]) -> None:
@@ -87,13 +66,17 @@ def _print_as_text(command: Sequence[str]) -> None:
         raise CliError(f"cannot {_DOING}: journalctl ended with status {process.returncode}")
 
 
-def last_lines(arguments: Namespace, unit: str) -> Sequence[Line]:
-    """The end of a service's journal for people, or why it cannot be read."""
-    try:
-        entries = list(request_entries(arguments.agent, [unit], "10"))
-    except CliError as err:
-        return [capitalize(err.message)]
-    return [Verbatim(line) for entry in entries for line in format_entry(entry)] or ["No lines in the journal."]
+def _show_through_agent(arguments: Arguments, lines: str) -> None:
+    """Print the entries as journalctl would: the same in a pipe and at a terminal, without the display's layout."""
+    is_empty = True
+    for raw in request_entries(arguments.agent, arguments.service, lines, arguments.since, follow=arguments.follow):
+        is_empty = False
+        if arguments.json:
+            print(json.dumps(raw), flush=True)
+        else:
+            print("\n".join(views.format_entry(decode(raw, JournalEntry))), flush=True)
+    if is_empty and not arguments.json:
+        print("-- No entries --")
 
 
 def request_entries(
@@ -108,25 +91,11 @@ def request_entries(
                 return
             yield data
     except CliError as err:
-        is_old = err.lacks_route
-        if (is_old or err.exit_status is ExitStatus.UNREACHABLE) and not agent.head and not can_read_journal():
+        needs_journalctl = err.lacks_route or err.exit_status is ExitStatus.UNREACHABLE
+        if needs_journalctl and not agent.head and not can_read_journal():
             raise CliError(Message("cannot {}: {}", _DOING, MAY_NOT_READ), ExitStatus.DENIED) from None
-        if is_old:
+        if err.lacks_route:
             line = Command(("journalctl", "-n", lines, *(word for name in names for word in ("-u", name))), agent.head)
             reason = Message("the agent is older than 0.3.0. Run on {}: {}", agent.head_name, line)
             raise CliError(Message("cannot {}: {}", _DOING, reason)) from None
         raise
-
-
-def format_entry(entry: Mapping[str, str]) -> list[str]:
-    """The lines for one entry, as journalctl prints them."""
-    moment = time.strftime("%b %d %H:%M:%S", time.localtime(int(entry["__REALTIME_TIMESTAMP"]) / 1e6))
-    start = f"{moment} {entry.get('SYSLOG_IDENTIFIER') or entry.get('_COMM', 'unknown')}[{entry.get('_PID', '')}]: "
-    first, *rest = strip_colours(entry["MESSAGE"]).expandtabs().splitlines() or [""]
-    return [sanitize(line) for line in (start + first, *(" " * len(start) + line for line in rest))]
-
-
-def _line_count(text: str) -> str:
-    if not is_line_count(text):
-        raise ArgumentTypeError("must be a number, or all")
-    return text

@@ -1,28 +1,35 @@
-"""cw-headctl services: the subcommands that only read."""
+"""The subcommands and options of `cw-headctl services`."""
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace
-from collections.abc import Iterator
+from argparse import Action, ArgumentParser, ArgumentTypeError, Namespace
 from typing import Any
 
-from agent.base.advice import Message, Text, command, moment
-from agent.ctl.client.api import request
-from agent.ctl.client.service_decoding import to_details, to_service
-from agent.ctl.client.service_lookup import get_services
-from agent.ctl.commands.services.actions import add_action_commands
-from agent.ctl.commands.services.logs import add_logs_command, last_lines
-from agent.ctl.commands.services.names import SERVICE_HELP, ServiceNames
-from agent.ctl.commands.services.watch import print_events
-from agent.ctl.commands.shared.command_result import CommandResult
-from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
-from agent.ctl.display.blocks import Extra, Labelled, Line, Table, Variant, age
-from agent.ctl.display.errors import degraded_if
-from agent.services.wire import (
-    LIST_SERVICES,
-    Service,
-    ServiceDetails,
-)
+from agent.base.argparse_internals import Subparsers
+from agent.base.forms import split_list
+from agent.base.service_names import unique_names
+from agent.ctl.commands.services.actions import ADDED_BY_NOW, restart, run_action
+from agent.ctl.commands.services.listing import list_services, show_properties, show_status
+from agent.ctl.commands.services.logs import show_journal
+from agent.ctl.commands.services.pause import pause_restarts, resume_restarts
+from agent.ctl.commands.services.rolling.restart import DEFAULT_WAIT, ROLLING_SETTLE
+from agent.ctl.commands.services.settling import DEFAULT_SETTLE
+from agent.ctl.commands.services.watch import watch_services
+from agent.ctl.commands.shared.declaration import CommandFunction, add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.options import add_since_option, parse_seconds
+from agent.log.journal_query import DEFAULT_LINES, is_line_count
+
+_SERVICE_HELP = "a name as `cw-headctl services` lists it, an alias, or a pattern such as 'clusterware-*'"
+
+
+class _ServiceNames(Action):
+    """Takes names that are separated by commas, too. A repeated name counts once."""
+
+    def __call__(  # type: ignore[explicit-override]
+        self, parser: ArgumentParser, namespace: Namespace, values: Any, option_string: str | None = None
+    ) -> None:
+        names = [name for value in values for name in split_list(value)]
+        setattr(namespace, self.dest, unique_names(names or values))
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -30,140 +37,75 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, list_services)
     parser.set_defaults(has_user_units=False)
     commands = add_subcommands(parser, required=False)
-    summary = "List the services of a head; status 3 if one does not work"
-    add_command(commands, "ls", list_services, summary)
+    add_command(commands, "ls", list_services, "List the services of a head; status 3 if one does not work")
     summary = "Show state, restart policy and journal of services; status 3 if one is not ready"
-    status = add_command(commands, "status", show_status, summary)
-    status.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
-    show = add_command(commands, "show", show_properties, "Show all fields of services, as name=value")
-    show.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
+    _add_names(add_command(commands, "status", show_status, summary))
+    _add_names(add_command(commands, "show", show_properties, "Show all fields of services, as name=value"))
     summary = "Show the services of a head, then follow their changes"
     watch = add_command(commands, "watch", watch_services, summary, scope="one head")
-    watch.add_argument("service", metavar="SERVICE", nargs="*", action=ServiceNames, help="only these services")
+    _add_names(watch, nargs="*", text="only these services")
+    _add_logs_command(commands)
+    _add_pause_commands(commands)
+    _add_action_commands(commands)
 
-    add_logs_command(commands)
-    add_action_commands(commands)
+
+def _add_names(parser: ArgumentParser, nargs: str = "+", text: str = _SERVICE_HELP) -> None:
+    parser.add_argument("service", metavar="SERVICE", nargs=nargs, action=_ServiceNames, help=text)
 
 
-def list_services(arguments: Namespace) -> CommandResult:
-    """List the services. Degraded if one does not work that should."""
-    given = request(arguments.agent, LIST_SERVICES, doing="list the services").raw_data
-    services = [to_service(service) for service in given]
-    rows = [(one.name, one.status, one.enabled, _state_in_pipe(one), one.since, one.description) for one in services]
-    screen = Table(
-        ("name", "state", "enabled", "since", Extra("description")),
-        [(one.name, one.state, one.enabled, age(one.since), one.description) for one in services],
+def _add_logs_command(commands: Subparsers) -> None:
+    logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
+    _add_names(logs)
+    logs.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
+    text = f"how many, or all (default: {DEFAULT_LINES}, and all with --since)"
+    logs.add_argument("--lines", "-n", metavar="N", type=_line_count, help=text)
+    add_since_option(logs)
+
+
+def _line_count(text: str) -> str:
+    if not is_line_count(text):
+        raise ArgumentTypeError("must be a number, or all")
+    return text
+
+
+def _add_pause_commands(commands: Subparsers) -> None:
+    pause = add_command(commands, "pause", pause_restarts, "Pause automatic restarts of failed services", changes=True)
+    pause.add_argument("--for", metavar="TIME", required=True, help="how long, such as 30min, 2h or 1d")
+    resume = add_command(
+        commands, "resume", resume_restarts, "Resume automatic restarts of failed services", changes=True
     )
-    problems = [line for service in services if service.level != "ok" for line in _describe_problem(service)]
-    is_degraded = any(one.level == "failed" or (one.should_run and one.status == "down") for one in services)
-    return CommandResult(
-        given,
-        ("name", "status", "enabled", "state", "since", "description"),
-        rows,
-        [Variant(None, *problems)] if rows else ["This head has no services."],
-        degraded_if(is_degraded),
-        screen=screen,
-    )
+    for command in (pause, resume):
+        _add_names(command, nargs="*")
+        command.add_argument("--all", action="store_true", help="all services of the head, as for an upgrade")
 
 
-def _state_in_pipe(service: Service) -> str:
-    """Programs know systemd's words in this column. They remain, unless they hide that the service does not work."""
-    is_hidden = service.active_state in ("active", "reloading", "refreshing") and service.state != "ready"
-    return service.state if is_hidden or service.starting or service.state == "failed" else service.active_state
+def _add_action_commands(commands: Subparsers) -> None:
+    _add_settle_option(_add_action(commands, "start"))
+    _add_action(commands, "stop")
+    restarting = _add_action(commands, "restart", restart)
+    _add_settle_option(restarting, f", and {ROLLING_SETTLE:g} with --rolling")
+    _add_rolling_options(restarting)
+    _add_settle_option(_add_action(commands, "reload"))
+    _add_settle_option(_add_action(commands, "enable"))
+    _add_action(commands, "disable")
 
 
-def _describe_problem(service: Service) -> Iterator[Line]:
-    yield ""
-    yield Message("{}: {}", service.name, service.explanation)
-    if line := service.next_command:
-        yield Labelled("  ", line)
+def _add_action(commands: Subparsers, name: str, run: CommandFunction = run_action) -> ArgumentParser:
+    parser = add_command(commands, name, run, f"{name.capitalize()} services, and wait for the result", changes=True)
+    _add_names(parser)
+    parser.set_defaults(action=name, now=False, settle=None)
+    if name in ADDED_BY_NOW:
+        parser.add_argument("--now", action="store_true", help=f"also {ADDED_BY_NOW[name]} them")
+    return parser
 
 
-def watch_services(arguments: Namespace) -> None:
-    """Print the services, then each change, until Ctrl-C."""
-    print_events(arguments)
+def _add_settle_option(parser: ArgumentParser, other_default: str = "") -> None:
+    text = f"how long to watch that they stay up (default: {DEFAULT_SETTLE:g}{other_default})"
+    parser.add_argument("--settle", metavar="SECONDS", type=parse_seconds, help=text)
 
 
-def show_status(arguments: Namespace) -> CommandResult:
-    """Show each service in some lines, with the end of its journal. Degraded if one is not ready."""
-    found = get_services(arguments.agent, arguments.service, "show")
-    lines: list[Line] = []
-    for details in map(to_details, found):
-        lines += [*_describe_service(details), "", *last_lines(arguments, details.service.unit), ""]
-    is_ready = all(to_details(details).service.state == "ready" for details in found)
-    return CommandResult(found, lines=lines[:-1], exit_status=degraded_if(not is_ready))
-
-
-def show_properties(arguments: Namespace) -> CommandResult:
-    """Show every field as a line, with an empty line between services."""
-    found = get_services(arguments.agent, arguments.service, "show")
-    lines: list[str] = []
-    for details in found:
-        fields = {**details["service"], **details}
-        del fields["service"]
-        lines += [
-            *(f"{name}={_format_value(value)}" for name, value in fields.items() if not name.endswith("_steps")),
-            "",
-        ]
-    return CommandResult(found, lines=lines[:-1])
-
-
-def _describe_service(details: ServiceDetails) -> Iterator[Line]:
-    service = details.service
-    since = Message(" {}", moment(service.since, "since ")) if service.since else ""
-    missing, conflicts = ", ".join(details.missing), ", ".join(details.conflicts)
-    fields = {
-        "state": Message("{}: {}", service.state, service.explanation),
-        "status": Message("{}: {} ({}){}", service.status, service.active_state, service.sub_state, since),
-        "enabled": service.enabled,
-        "main process": service.pid,
-        "ended with": details.exit if service.status == "down" else None,
-        "cause": details.cause,
-        "restarts": f"{service.restarts}, by systemd" if service.restarts else None,
-        "not started": _not_started_reason(details),
-        "requires": f"{missing}: not up" if missing else None,
-        "conflicts": f"its start would stop {conflicts}" if conflicts else None,
-        "started by": ", ".join(details.triggers),
-        "unit file": Message("changed on disk. Run: {}", command("systemctl", "daemon-reload", root=True))
-        if details.stale
-        else None,
-        "agent": _describe_decision(details),
-        "paused": Message.from_steps(details.paused_steps, details.paused or ""),
-    }
-    yield f"{service.name}: {service.description}"
-    for name, value in fields.items():
-        if value:
-            row = Labelled(f"  {name:<13} ", Message.of(value))
-            # The cause repeats the exit status, but programs read this row.
-            yield Variant(row) if name == "ended with" and details.cause else row
-    for number, text in enumerate(details.journal):
-        label = "" if number else "last lines"
-        yield Labelled(f"  {label:<13} ", text)
-    if line := service.next_command:
-        yield Variant(Labelled(f"  {'next':<13} ", line), "  next", Labelled("    ", line))
-
-
-def _not_started_reason(details: ServiceDetails) -> Text | None:
-    if details.conditions:
-        return f"a condition is not met: {', '.join(details.conditions)}"
-    service = details.service
-    if service.should_run and service.status == "down" and not (details.attempted or details.missing):
-        return Message(
-            "systemd has not tried to start it since boot. To see why: {}", command("journalctl", "-b", "_PID=1")
-        )
-    return None
-
-
-def _describe_decision(details: ServiceDetails) -> Text | None:
-    if details.decision is None:
-        return None
-    reason = Message.from_steps(details.decision_steps, details.decision)
-    if details.next_restart is None:
-        return Message("does not restart it: {}", reason)
-    return Message("restarts it in {} s: {}", f"{details.next_restart:.0f}", reason)
-
-
-def _format_value(value: Any) -> str:
-    if isinstance(value, list):
-        return " ".join(map(str, value))
-    return "" if value is None else "yes" if value is True else "no" if value is False else str(value)
+def _add_rolling_options(parser: ArgumentParser) -> None:
+    text = "with --all-heads: go on to the next head only when the services are ready, and stop at the first failure"
+    parser.add_argument("--rolling", action="store_true", help=text)
+    text = f"with --rolling: timeout for a service to become ready (default: {DEFAULT_WAIT:g})"
+    parser.add_argument("--wait", metavar="SECONDS", type=parse_seconds, help=text)

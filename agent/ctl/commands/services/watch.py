@@ -2,99 +2,102 @@
 
 from __future__ import annotations
 
-import json
 import time
-from argparse import Namespace
+from contextlib import suppress
 from typing import Any
 
 from agent.base.advice import Message
 from agent.base.service_names import short_name
 from agent.ctl.client.event_stream import read_events
-from agent.ctl.client.service_decoding import to_details, to_service
+from agent.ctl.client.service_decoding import ReceivedRow
 from agent.ctl.client.service_lookup import UnknownServiceError, get_services
-from agent.ctl.display.blocks import Variant
+from agent.ctl.commands.services import views
+from agent.ctl.commands.services.results import ServiceEvent
+from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.output import print_error
-from agent.ctl.display.result import notice
+from agent.ctl.display.result import Result
 from agent.services.wire import FOLLOW_SERVICES
 
-_ACTION = "watch the services"
+_RECONNECT_DELAY = 1.0
 
 
-def print_events(arguments: Namespace) -> None:
-    """Print the services, then each change, until Ctrl-C. Connect again if the connection breaks.
+def watch_services(arguments: Arguments) -> None:
+    """Print the services, then each change, until Ctrl-C. Raises CliError if the first connection fails."""
+    with suppress(KeyboardInterrupt):
+        _ServiceWatch(arguments).follow()
 
-    Raises CliError if the first connection fails.
-    """
-    has_started = is_connected = False
-    names: set[str] = set()
-    try:
+
+class _ServiceWatch:
+    """One run of the command, over any number of connections."""
+
+    def __init__(self, arguments: Arguments) -> None:
+        self._agent = arguments.agent
+        self._display = arguments.display
+        self._requested = [short_name(name) for name in arguments.service]
+        self._selected: set[str] = set()
+        """The services that the requested names mean. Empty for all services."""
+
+    def follow(self) -> None:
+        """Show the events, and connect again whenever the connection breaks."""
+        has_started = False
+        is_connected = False
         while True:
             try:
-                for event, data in read_events(arguments.agent, FOLLOW_SERVICES, _ACTION):
+                for event, data in read_events(self._agent, FOLLOW_SERVICES, "watch the services"):
                     if has_started and not is_connected:
                         print_error("connected again")
-                    has_started = is_connected = True
-                    if event == "table":
-                        listed = {service["name"] for service in data}
-                        names = names or _find_names(arguments, listed)
-                        for name in sorted(names - listed):  # An upgrade can remove a unit file for a moment.
-                            _print_event(arguments, names, "removed", {"name": name, "unit": f"{name}.service"})
-                    _print_event(arguments, names, event, data)
+                    has_started = True
+                    is_connected = True
+                    self._show_event(event, data)
             except CliError as err:
                 if not has_started or err.exit_status in (ExitStatus.USAGE, ExitStatus.DENIED):
                     raise
                 if is_connected:
                     print_error(Message("{}. Connecting again", err))
                 is_connected = False
-            time.sleep(1)
-    except KeyboardInterrupt:
-        return
+            time.sleep(_RECONNECT_DELAY)
 
-
-def _find_names(arguments: Namespace, listed: set[str]) -> set[str]:
-    """Return the names of the services that the arguments mean. Raises CliError."""
-    names = [short_name(name) for name in arguments.service]
-    try:
-        found = get_services(arguments.agent, [name for name in names if name not in listed], "watch")
-    except UnknownServiceError as err:
-        raise CliError(err.message, ExitStatus.USAGE, code=err.code) from None
-    return listed.intersection(names) | {to_details(details).service.name for details in found}
-
-
-def _print_event(arguments: Namespace, names: set[str], event: str, data: Any) -> None:
-    """Print an event if it is about one of the named services, or if there are no names."""
-    if event == "lost":
-        if arguments.json:
-            _print_json(event, reason=data["reason"])
+    def _show_event(self, event: str, data: Any) -> None:
+        if event == "table":
+            self._show_table([ReceivedRow(raw) for raw in data])
+        elif event == "lost":
+            self._show_loss(data["reason"])
         else:
-            print_error("the agent has lost its connection to systemd", data["reason"])
-        return
-    services = [service for service in (data if event == "table" else [data]) if not names or service["name"] in names]
-    if not services:
-        return
-    if arguments.json and event == "table":
-        _print_json(event, services=services)
-    elif arguments.json:
-        _print_json(event, service=data)
-    else:
-        arguments.display.emit(notice(*map(_format_event, services)))
+            self._show_change(event, ReceivedRow(data))
 
+    def _show_table(self, rows: list[ReceivedRow]) -> None:
+        listed = {row.name for row in rows}
+        # The names are resolved only once: an upgrade can remove a unit file for a moment.
+        if not self._selected:
+            self._selected = self._resolve_names(listed)
+        for name in sorted(self._selected - listed):
+            self._show_change("removed", ReceivedRow({"name": name, "unit": f"{name}.service"}))
+        if shown := [row for row in rows if self._is_selected(row)]:
+            self._emit("table", shown, services=[row.raw for row in shown])
 
-def _format_event(service: dict[str, Any]) -> Variant:
-    """A pipe gets the words of systemd, and a terminal the state with its reason."""
-    name, status, systemd, result, state = service["name"], "gone", "-", "", Message("gone")
-    if "active_state" in service:
-        row = to_service(service)
-        status, systemd, result = row.status, f"{row.active_state} ({row.sub_state})", row.result
-        state = Message.of(row.state) if row.state == "ready" else Message("{}: {}", row.state, row.explanation)
-    line = f"{_now()}  {name:<28} {status:<5} {systemd:<24} {result}"
-    return Variant(line.rstrip(), Message.of(f"{time.strftime('%H:%M:%S')}  {name:<28} ", state))
+    def _show_change(self, event: str, row: ReceivedRow) -> None:
+        if self._is_selected(row):
+            self._emit(event, [row], service=row.raw)
 
+    def _show_loss(self, reason: str) -> None:
+        if self._display.as_json:
+            self._emit("lost", [], reason=reason)
+        else:
+            print_error("the agent has lost its connection to systemd", reason)
 
-def _print_json(event: str, **fields: Any) -> None:
-    print(json.dumps({"time": _now(), "event": event, **fields}), flush=True)
+    def _resolve_names(self, listed: set[str]) -> set[str]:
+        """Return the services that the requested names, aliases and patterns mean. Raises CliError."""
+        try:
+            found = get_services(self._agent, [name for name in self._requested if name not in listed], "watch")
+        except UnknownServiceError as err:
+            raise CliError(err.message, ExitStatus.USAGE, code=err.code) from None
+        return listed.intersection(self._requested) | {details.decode().service.name for details in found}
 
+    def _is_selected(self, row: ReceivedRow) -> bool:
+        return not self._selected or row.name in self._selected
 
-def _now() -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    def _emit(self, event: str, rows: list[ReceivedRow], **json_fields: object) -> None:
+        now = time.time()
+        line = {"time": views.format_utc(now), "event": event, **json_fields}
+        self._display.emit(Result(ServiceEvent(now, rows), views.event_for_pipe, views.event_for_terminal, json=line))

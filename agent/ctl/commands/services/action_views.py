@@ -1,0 +1,58 @@
+"""The output of the subcommands of `services` that change something on one head."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from agent.base.advice import Message, ctl, operands
+from agent.ctl.commands.services.results import ActionReport
+from agent.ctl.display.blocks import Block, Extra, Prose, Table, Verbatim
+from agent.services.wire import ActionResult, ServiceResult
+
+
+def action_report(report: ActionReport) -> Iterator[Block]:
+    """Render a row for each action, and then what is known about the failures."""
+    rows = [
+        (service.name, service.status, step.action, step.result, f"{step.took:.1f} s", step.explanation or None)
+        for service, step in report.steps
+    ]
+    yield Table(("name", "status", "action", "result", Extra("took"), Prose("detail")), rows)
+    if not report.selected_results:
+        yield "Nothing was done. To include a service that was skipped, name it."
+    for name in report.ended:
+        if report.action == "reload":
+            yield f"{name} ended after its reload."
+        else:
+            yield f"{name} was started, and is down again."
+    for service, step in report.steps:
+        yield from (Verbatim(f"{service.name}: {line}") for line in step.journal)
+    if names := _select_journals(report):
+        yield advise_logs(names)
+
+
+def _select_journals(report: ActionReport) -> list[str]:
+    """Return the services whose journals may explain what went wrong."""
+    names = []
+    for service, step in report.steps:
+        if step.result.is_failure and _may_have_logged(service, step):
+            names += [service.name, *step.affected]
+    return list(dict.fromkeys([*names, *report.ended]))
+
+
+def _may_have_logged(service: ServiceResult, step: ActionResult) -> bool:
+    """Return whether the journal of the service can explain a failed action."""
+    is_refused = step.result == "unsupported" or service.state == "masked"
+    return not is_refused and step.action not in ("enable", "disable")
+
+
+def advise_logs(names: Sequence[str]) -> Message:
+    """Return the advice to read the journal of services."""
+    return Message("To see why: {}", ctl("services", "logs", *operands(*names)))
+
+
+def pauses(paused_until: Mapping[str, str]) -> Iterator[Block]:
+    """Render the services whose restarts are paused."""
+    rows = [("all services" if name == "*" else name, until) for name, until in paused_until.items()]
+    yield Table(("service", "paused until"), rows)
+    if not rows:
+        yield "No restarts are paused."

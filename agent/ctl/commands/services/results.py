@@ -1,0 +1,56 @@
+"""The values that the subcommands of `services` return, and that their views render."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct, field
+
+from agent.base.advice import Message
+from agent.ctl.client.service_decoding import ReceivedRow
+from agent.services.wire import ActionResult, ActionStatus, ServiceDetails, ServiceResult
+
+
+class JournalEntry(Struct, frozen=True):
+    """The fields of a journal entry that make its line; see systemd.journal-fields(7)."""
+
+    microseconds: str = field(name="__REALTIME_TIMESTAMP")
+    message: str = field(name="MESSAGE")
+    identifier: str = field(name="SYSLOG_IDENTIFIER", default="")
+    program: str = field(name="_COMM", default="unknown")
+    pid: str = field(name="_PID", default="")
+
+
+class ServiceStatus(Struct, frozen=True):
+    """A service, and the end of its journal."""
+
+    details: ServiceDetails
+    entries: Sequence[JournalEntry] = ()
+    journal_failure: Message | None = None
+    """Why the journal cannot be read."""
+
+
+class ServiceEvent(Struct, frozen=True):
+    """The services that one event of `watch` is about, and the Unix time of its arrival."""
+
+    received_at: float
+    rows: Sequence[ReceivedRow]
+
+
+class ActionReport(Struct, frozen=True):
+    """What an action such as `start` has done."""
+
+    action: str
+    services: Sequence[ServiceResult]
+    ended: Sequence[str]
+    """The services that ended soon after systemd had reported success."""
+
+    @property
+    def steps(self) -> list[tuple[ServiceResult, ActionResult]]:
+        """Each action with its service. With --now, a service has two."""
+        return [(service, step) for service in self.services for step in service.actions]
+
+    @property
+    def selected_results(self) -> set[ActionStatus]:
+        """The results of the actions, without those of the services that a pattern leaves out."""
+        return {step.result for service, step in self.steps if not service.left_out}

@@ -1,0 +1,107 @@
+"""The plan and the outcome of a rolling restart, for each head."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from agent.base.advice import Message, Text
+from agent.ctl.client.connection import AgentEndpoint
+from agent.services.wire import Service
+
+
+class SkipReason(StrEnum):
+    """Why the plan leaves a head out."""
+
+    WITNESS = "it is a witness"
+    MAINTENANCE = "it is in maintenance"
+    NO_AGENT = "it has no agent"
+    NO_SERVICE = "it has no such service"
+
+
+class HeadServices(Struct, frozen=True):
+    """What the names on the command line mean on one head."""
+
+    names: list[str] = []
+    """The names and patterns that mean a service of this head."""
+    unknown: Mapping[str, Message] = {}
+    """The other names, each with its error."""
+    before: Mapping[str, Service] = {}
+    """The services before the restart, by name."""
+    includes_etcd: bool = False
+    """The head's etcd is among them. A pattern leaves that out."""
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether one of the services worked before the restart."""
+        return any(service.status == "up" and service.state != "unhealthy" for service in self.before.values())
+
+
+class HeadPlan(Struct, frozen=True):
+    """What a rolling restart is going to do on one head."""
+
+    uid: str
+    label: str
+    agent: AgentEndpoint
+    services: HeadServices
+    skip_reason: SkipReason | None
+
+    @property
+    def needs_attention(self) -> bool:
+        """Whether it is skipped, although it may run the services."""
+        return self.skip_reason in (SkipReason.MAINTENANCE, SkipReason.NO_AGENT)
+
+
+class RollingPlan(Struct, frozen=True):
+    """All heads in the order of their restarts."""
+
+    heads: Sequence[HeadPlan]
+    had_quorum: bool
+    """The database had a quorum before the first restart."""
+
+
+class RestartState(StrEnum):
+    """How far a head has come."""
+
+    UNTOUCHED = "untouched"
+    SKIPPED = "skipped"
+    READY = "ready"
+    FAILED = "failed"
+
+
+class HeadRestart(Struct):
+    """The progress of one head. A head that is ready can still fail while later heads restart."""
+
+    plan: HeadPlan
+    state: RestartState = RestartState.UNTOUCHED
+    detail: Text = ""
+    raw_results: Sequence[object] = ()
+    """The data of POST /head/services, for --json."""
+    changed: bool = False
+    failed_service: str | None = None
+    journal: Sequence[str] = ()
+    """The last lines of that service."""
+
+    def fail(self, detail: Text, service: str | None = None, journal: Sequence[str] = ()) -> None:
+        """Record a failure, with the service that caused it if that is known."""
+        self.state = RestartState.FAILED
+        self.detail = detail
+        self.failed_service = service
+        self.journal = journal
+
+
+class RollingRestart(Struct, frozen=True):
+    """The progress of all heads, in the order of the plan."""
+
+    heads: Sequence[HeadRestart]
+
+    def select(self, state: RestartState) -> list[HeadRestart]:
+        """Return the heads in this state."""
+        return [head for head in self.heads if head.state is state]
+
+    @property
+    def first_failed(self) -> HeadRestart | None:
+        """The head because of which the restart stops."""
+        return next(iter(self.select(RestartState.FAILED)), None)

@@ -1,0 +1,49 @@
+"""The output of a rolling restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from agent.base.advice import Message
+from agent.ctl.commands.services.action_views import advise_logs
+from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
+from agent.ctl.display.blocks import Block, Prose, Table, Verbatim
+
+
+def rolling_plan(plan: RollingPlan) -> Iterator[Block]:
+    """Render the heads in their order, with the present states of the services."""
+    rows = []
+    for head in plan.heads:
+        if head.skip_reason:
+            rows.append((head.label, "skip", str(head.skip_reason)))
+        else:
+            states = ", ".join(f"{name} is {service.state}" for name, service in head.services.before.items())
+            rows.append((head.label, "restart", states))
+    yield Table(("head", "plan", Prose("now")), rows)
+    yield "One head at a time, in this order. The restart stops at the first failure."
+
+
+def rolling_outcome(
+    outcome: RollingRestart, direct_to_head: Callable[[Message, str | None], Message]
+) -> Iterator[Block]:
+    """Render the result of each head, and where the restart has stopped. Advice about a head acts on that head."""
+    rows = [
+        (head.plan.label, head.state.value, direct_to_head(Message.of(head.detail), head.plan.agent.head) or None)
+        for head in outcome.heads
+    ]
+    yield Table(("head", "result", Prose("detail")), rows)
+    failed = outcome.first_failed
+    if failed is None:
+        return
+    line = f"Stopped at {failed.plan.label}."
+    if untouched := outcome.select(RestartState.UNTOUCHED):
+        line += f" Not touched: {join_labels(untouched)}."
+    yield line
+    yield from map(Verbatim, failed.journal)
+    if failed.failed_service:
+        yield direct_to_head(advise_logs([failed.failed_service]), failed.plan.agent.head)
+
+
+def join_labels(heads: Sequence[HeadRestart]) -> str:
+    """Return the names of heads for a sentence."""
+    return ", ".join(head.plan.label for head in heads)
