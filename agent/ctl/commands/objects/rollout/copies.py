@@ -132,7 +132,7 @@ class _HeadWatch:
         if damaged := [file.filename for file in files if uid in file.damaged]:
             repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
             return FetchObstacle(
-                Message("its copy of {} differs (to replace it: {})", damaged[0], repair), is_final=True
+                Message("its copy of {} differs. To replace it, run `{}`", damaged[0], repair), is_final=True
             )
         if missing := tuple(file.filename for file in files if uid in file.missing):
             return self._sync(uid, missing)
