@@ -15,8 +15,10 @@ from pathlib import Path
 
 from agent import __version__
 from agent.app import startup
+from agent.base.dev_hint import suggest_dev
 from agent.base.options import OptionParser, merge_repeated
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
+from agent.config.loader import UidMissing
 from agent.config.mode import Mode
 from agent.config.system_files import AGENT_USER
 from agent.log import journald
@@ -57,13 +59,17 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
     if arguments.dev is not None:
         if arguments.check_config or arguments.config is not CONFIG_PATH:
             parser.error("--dev makes its own configuration: leave out --config and --check-config")
-        return _run_dev(arguments.dev)
+        return main_dev(arguments.dev)
     try:
         config = load(arguments.config)
         if arguments.check_config:
             check_readable(arguments.config, AGENT_USER)
     except ConfigError as err:
-        if arguments.check_config or not _log_invalid_configuration(str(err)):
+        if isinstance(err, UidMissing) and not err.is_denied and (hint := suggest_dev(arguments.config)):
+            print_sanitized(
+                f"clusterware-head-agent: {arguments.config} does not exist, and systemd is not running: {hint}"
+            )
+        elif arguments.check_config or not _log_invalid_configuration(str(err)):
             print_sanitized(f"clusterware-head-agent: {err}")
         return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
@@ -98,12 +104,13 @@ def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None
         return runner.run(run(config_path, live, on_ready))
 
 
-def _run_dev(directory: str) -> int:
+def main_dev(directory: str, make_mode: Callable[[Path], Mode] | None = None) -> int:
+    """Run the agent with --dev. Returns the exit status. See `run_dev`."""
     try:
         _prepare_process()
         from agent.app.dev import run_dev
 
-        return run_dev(Path(directory) if directory else None, _run_daemon)
+        return run_dev(Path(directory) if directory else None, _run_daemon, make_mode)
     except KeyboardInterrupt:  # Before the daemon has handlers for signals.
         return 0
 

@@ -85,7 +85,11 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
     """Run the daemon until a signal stops it. Returns the exit status."""
     status = 0
     logging = Logging(
-        live.config.log.level, live.config.log.format, head_uid=live.config.head.uid, copy=live.mode.log_file
+        live.config.log.level,
+        live.config.log.format,
+        head_uid=live.config.head.uid,
+        copy=live.mode.log_file,
+        adapt_command=live.mode.adapt_command,
     )
     sys.unraisablehook = _ignore_invalid_server_name
     signals = Signals()

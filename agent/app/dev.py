@@ -9,31 +9,23 @@ import shutil
 import signal
 import sys
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from agent.app import dev_directory
-from agent.base.advice import Command, Message, Text, ctl
+from agent.app.dev_advice import adapt_command
+from agent.base.advice import Message, Text
 from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
+from agent.base.installation import PACKAGE
 from agent.config import Config, ConfigError, LiveConfig
-from agent.config.mode import (
-    DEV_ADDRESS,
-    DEV_CONFIG,
-    DEV_ETCD_LOG,
-    DEV_LOG,
-    DEV_MARKER,
-    Mode,
-    SystemdAccess,
-    for_user_units,
-)
-from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
+from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER, Mode, SystemdAccess
 from agent.log.sanitize import print_sanitized
 from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.systemd.unit_tracker import SYSTEM_BUS
 from agent.tls.key_files import CLIENT_CA_FILE
+from agent.web.dev_refusals import curl_on_socket
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""
@@ -46,14 +38,17 @@ _SERVICES = {
 RunDaemon = Callable[[Path, LiveConfig, Callable[[], None]], int]
 
 
-def run_dev(given: Path | None, run_daemon: RunDaemon) -> int:
-    """Run the agent in that directory, or in a temporary one, until a signal stops it. Returns the exit status."""
+def run_dev(given: Path | None, run_daemon: RunDaemon, make_mode: Callable[[Path], Mode] | None = None) -> int:
+    """Run the agent in that directory, or in a temporary one, until a signal stops it. Returns the exit status.
+
+    `make_mode` returns the mode for the directory. The default uses the systemd that `find_systemd` finds.
+    """
     for name in _INHERITED_VARIABLES:
         os.environ.pop(name, None)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with dev_directory.open_directory(given) as directory, dev_directory.reserve_ports(directory) as ports:
-            mode = dev_mode(directory, *find_systemd())
+            mode = make_mode(directory) if make_mode else dev_mode(directory, *find_systemd())
             (directory / DEV_MARKER).write_text(f"{mode.systemd}\n")
             (directory / DEV_LOG).write_text("")
             status = os.EX_TEMPFAIL
@@ -85,26 +80,10 @@ def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -
         host_name=directory.name,
         addresses=(DEV_ADDRESS,),
         runs_etcd_as_child=True,
-        adapt_command=partial(_adapt_command, directory, systemd),
+        adapt_command=partial(adapt_command, directory, systemd),
+        advises_socket=True,
         log_file=directory / DEV_LOG,
     )
-
-
-def _adapt_command(directory: Path, systemd: SystemdAccess, given: Command) -> Command | Message:
-    """This agent and its etcd are no units, and its services may be those of the user."""
-    if given.words[:2] == ("journalctl", "-u") and given.words[2] in (ETCD_UNIT, ETCD_UNIT.removesuffix(".service")):
-        log = Path(dev_directory.STATE, DEV_ETCD_LOG)  # The directory of another agent is not known.
-        return Command(("tail", str(log if given.on else directory / log)), on=given.on)
-    if len(given.words) > 2 and given.words[2] in (AGENT_UNIT, f"{AGENT_UNIT}.service"):
-        if given.words[:2] == ("systemctl", "reload"):
-            return replace(given, words=("kill", "-HUP", str(os.getpid())), root=False)
-        if given.words[:2] == ("systemctl", "restart"):
-            return Message("stop the agent, and start it again")
-        if given.words[:2] == ("systemctl", "status"):
-            return Command(("pgrep", "-af", "agent --dev"), on=given.on)
-        if given.words[:2] == ("journalctl", "-u"):
-            return ctl("logs", *given.words[3:])
-    return for_user_units(given) if systemd is SystemdAccess.USER else given
 
 
 def find_systemd() -> tuple[SystemdAccess, str | None]:
@@ -121,13 +100,7 @@ def find_systemd() -> tuple[SystemdAccess, str | None]:
 
 def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> str:
     """Return what this agent has, and commands to try."""
-    sample, ca = (shlex.quote(str(path)) for path in (config.files.root / "old.iso", _ca_path(config)))
-    token = "cw-headctl token --lifespan 1h --permissions HeadsRead"
-    curl = f"curl -sw '\\n' --cacert {ca}"
-    requests = [
-        f"{curl} {config.api.url}/api/v1/head/peerurl",
-        f'{curl} -H "Authorization: Bearer $({token})" {config.api.url}/api/v1/heads/down',
-    ]
+    sample = shlex.quote(str(config.files.root / "old.iso"))
     commands = [
         *_path_command(),
         f"export CW_HEADCTL_SOCKET={shlex.quote(str(config.api.socket))}",
@@ -138,7 +111,6 @@ def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> st
         "cw-headctl files rm --yes --force old.iso",
         "cw-headctl files restore old.iso",
         "cw-headctl database backup",
-        *(requests if shutil.which("curl") else []),
     ]
     end = "removes the directory" if is_temporary else "keeps the directory"
     return "\n".join(
@@ -150,10 +122,30 @@ def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> st
             "",
             "Try these commands in another terminal:",
             *(f"  {command}" for command in commands),
+            *(_format_requests(config, mode) if shutil.which("curl") else []),
             "",
             f"Ctrl-C stops the agent, and {end}.",
         ]
     )
+
+
+def _format_requests(config: Config, mode: Mode) -> list[str]:
+    """Return the lines that show each way to call the API."""
+    paths = ["/head/files/unused"]
+    if "systemd" not in mode.absent_parts:
+        paths.append("/head/services")
+    on_socket = [curl_on_socket(config.api.socket, path, "-w", r"\n") for path in paths]
+    token = "cw-headctl token --lifespan 1h --permissions HeadsRead"
+    curl = f"curl -sw '\\n' --cacert {shlex.quote(str(_ca_path(config)))}"
+    return [
+        "",
+        "The API on the Unix socket needs no credentials:",
+        *(f"  {command}" for command in on_socket),
+        "",
+        "Over TLS, only another head may ask for files and services. Public routes and tokens work there:",
+        f"  {curl} {config.api.url}/api/v1/head/peerurl",
+        f'  {curl} -H "Authorization: Bearer $({token})" {config.api.url}/api/v1/heads/down',
+    ]
 
 
 def _describe_services(systemd: SystemdAccess) -> Text:
@@ -170,6 +162,9 @@ def _path_command() -> list[str]:
     """Return the command after which a shell finds the cw-headctl of this installation, if it does not yet."""
     beside = Path(sys.argv[0]).absolute().with_name("cw-headctl")
     found = shutil.which("cw-headctl")
+    if not beside.exists() and not found:  # `python -m agent` in a checkout.
+        program = shlex.join(["env", f"PYTHONPATH={PACKAGE.parent}", sys.executable, "-P", "-m", "agent.ctl"])
+        return [f"alias cw-headctl={shlex.quote(program)}"]
     if not beside.exists() or (found and beside.samefile(found)):
         return []
     return [f'export PATH={shlex.quote(str(beside.parent))}:"$PATH"']

@@ -38,6 +38,14 @@ class AgentError(Exception):
         vars(error).update(vars(self))
         return error
 
+    def with_message(self, message: Message) -> Self:
+        """Return the same error with another text."""
+        error = self.copy()
+        error.message = message
+        error.reason = str(message)
+        error.args = (error.reason,)
+        return error
+
 
 class FieldError(Exception):
     """One field of a request body, or one key of a file, is not valid."""

@@ -52,6 +52,8 @@ class Mode:
     """This head's etcd member is a child process of the agent, and not a unit."""
     adapt_command: Callable[[Command], Command | Message] | None = None
     """Returns what works here in the place of a command that only works on a head."""
+    advises_socket: bool = False
+    """A client that is not a known head is told to use the Unix socket, and not an installed head's certificate."""
     log_file: Path | None = None
     """Gets a copy of each line of the terminal, as JSON."""
 

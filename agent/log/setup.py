@@ -16,6 +16,7 @@ from typing import Any, ParamSpec, TypeVar
 import structlog
 from typing_extensions import override
 
+from agent.base.advice import Command, Worded
 from agent.base.probe import Probe
 from agent.log import journald
 from agent.log.facts import sanitize_facts
@@ -85,6 +86,15 @@ def _sanitize(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMappin
     return event
 
 
+def _adapt_advice(
+    adapt: Callable[[Command], object], _: Any, __: str, event: MutableMapping[str, Any]
+) -> MutableMapping[str, Any]:
+    for key, value in event.items():
+        if isinstance(value, Worded) and (adapted := value.message.map_commands(adapt)) != value.message:
+            event[key] = Worded(adapted)
+    return event
+
+
 def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     facts = {key: value for key, value in event.items() if value is not None and key not in _NOT_FACTS}
     message = journald.build_message(event["event"], facts)
@@ -145,8 +155,13 @@ class Logging:
         *,
         head_uid: str | None = None,
         copy: Path | None = None,
+        adapt_command: Callable[[Command], object] | None = None,
     ) -> None:
-        """Lines without a `head_uid` get this one. The file `copy` also gets the lines of the terminal."""
+        """Lines without a `head_uid` get this one. The file `copy` also gets the lines of the terminal.
+
+        `adapt_command` replaces each command in the advice of a line.
+        """
+        self._adapt_command = adapt_command
         self._copy = copy
         self._head_uid = head_uid
         self._writer: JournalWriter | None = None
@@ -166,6 +181,8 @@ class Logging:
             HEAD_NAMES,
             structlog.processors.format_exc_info,
         ]
+        if self._adapt_command is not None:
+            shared.insert(0, partial(_adapt_advice, self._adapt_command))
         if self._writer is not None:
             output: list[structlog.typing.Processor] = [_JournalRenderer(self._writer, self._head_uid)]
         else:

@@ -61,12 +61,18 @@ class NotAuthenticated(Exception):
 
 
 def authenticate_head(
-    members: ClusterMembers, modes: Sequence[str], peer: TlsPeer, own_addresses: Collection[str], now: datetime
+    members: ClusterMembers,
+    modes: Sequence[str],
+    peer: TlsPeer,
+    own_addresses: Collection[str],
+    now: datetime,
+    *,
+    with_advice: bool = True,
 ) -> AuthenticatedPeer:
     """Authenticate another head by the first mode that succeeds.
 
     Raises Forbidden (`not-a-known-head`) with the reason of each mode. This head itself is refused, because its own
-    tools use the Unix socket.
+    tools use the Unix socket. `with_advice` adds how an installed head sends the request.
     """
     reasons = []
     for mode in modes:
@@ -76,6 +82,12 @@ def authenticate_head(
             return _authenticate_by_address(members, peer, own_addresses)
         except NotAuthenticated as refusal:
             reasons.append(Message("{}: {}", mode, refusal))
+    cause = Message(
+        "this route is for other heads of the cluster, and the client is not one of them: {}",
+        Message.join("; ", reasons),
+    )
+    if not with_advice:
+        raise Forbidden(cause, code="not-a-known-head")
     how = Message()
     if "certificate" in modes:
         how = Message(
@@ -83,13 +95,7 @@ def authenticate_head(
             _CERTIFICATE_PATH,
         )
     raise Forbidden(
-        Message(
-            "this route is for other heads of the cluster, and the client is not one of them: {}. {}"
-            "On a head of the cluster, run: {}",
-            Message.join("; ", reasons),
-            how,
-            _with_head(members.self_uid),
-        ),
+        Message("{}. {}On a head of the cluster, run: {}", cause, how, _with_head(members.self_uid)),
         code="not-a-known-head",
     )
 

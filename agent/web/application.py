@@ -24,6 +24,7 @@ from agent.web.authorization import Authorizer
 from agent.web.cluster_scope import ListHeads, answer_in_scope
 from agent.web.connection_limits import ConnectionLimits
 from agent.web.connections import HttpConnection
+from agent.web.dev_refusals import adapt_error, advise_socket
 from agent.web.envelope import error_response, internal_error_response, success_response
 from agent.web.event_streams import EventStreams
 from agent.web.forwarding import OUTCOME_HEADER, format_outcome, forward
@@ -31,7 +32,7 @@ from agent.web.http_metrics import HttpMetrics
 from agent.web.ignored_bodies import check_means_all
 from agent.web.request_context import RequestContext, Result, read_body
 from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
-from agent.web.router import SCOPE, Route, add_routes, find_route
+from agent.web.router import SCOPE, Route, RouteAccess, add_routes, find_route
 from agent.web.transfers import OpenTransfers
 
 log = structlog.get_logger()
@@ -113,7 +114,8 @@ class ApiApplication:
                 error = errors.Unavailable(removed, code=err.code)
             elif err.code in ("no-quorum", "two-heads") and clock_problem:
                 error = type(err)(clock_problem, code=err.code)  # The usual advice, a recovery, splits the cluster.
-            response = error_response(error, self.http_metrics)
+            error = adapt_error(error, self._live.mode)
+            response = await self._answer_error(request, entry, error)
             if err.code == "bad-http":  # It is not certain where the next request begins.
                 response.force_close()
         except Exception:  # noqa: BLE001  log_exception logs the traceback
@@ -140,6 +142,17 @@ class ApiApplication:
             else:
                 await response.write_eof()
             await after_response()
+        return response
+
+    async def _answer_error(self, request: web.Request, entry: RequestLog, error: errors.AgentError) -> web.Response:
+        """Return the response. Only the client gets its request back as a command: the log must not advise it."""
+        is_for_heads = entry.route is not None and entry.route.access is RouteAccess.KNOWN_HEAD
+        is_stranger = error.code == "not-a-known-head" and entry.caller is None
+        if not (self._live.mode.advises_socket and is_for_heads and is_stranger):
+            return error_response(error, self.http_metrics)
+        response = error_response(await advise_socket(error, request, self._live.config.api.socket), self.http_metrics)
+        if request.body_exists:  # It may have been malformed, or read only in part.
+            response.force_close()
         return response
 
     async def _handle(self, request: web.Request, entry: RequestLog) -> tuple[Result, errors.AgentError | None]:

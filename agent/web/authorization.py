@@ -169,8 +169,9 @@ class Authorizer:
             or not head.is_valid(now)
         ):
             connection.authenticated_peer = None
+            with_advice = not self._live.mode.advises_socket
             try:
-                head = authenticate_head(members, modes, peer, self._own_addresses(), now)
+                head = authenticate_head(members, modes, peer, self._own_addresses(), now, with_advice=with_advice)
             except Forbidden as err:
                 if credentials:
                     raise Forbidden(
