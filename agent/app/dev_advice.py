@@ -24,6 +24,8 @@ def adapt_command(directory: Path, systemd: SystemdAccess, given: Command) -> Co
         return replace(given, chained=()) if systemd is SystemdAccess.NONE else given
     if given.words[:2] == ("find", "/etc/ssh"):
         return Message("delete {} in the agent's directory, {}", SSH_KEY, _RESTART)
+    if given.words == ("clusterware-head-agent", "--check-config"):
+        return ctl("config", "check", on=given.on)
     given = given.rewrite(partial(_replace_installed_names, directory))
     steps = [given.words, *(chained.words for chained in given.chained)]
     if any(map(_needs_restart, steps)):

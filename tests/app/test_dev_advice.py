@@ -24,6 +24,7 @@ INSTALL_ETCD = command("apt-get", "install", "etcd-server").then(systemctl("mask
     ("systemd", "given", "expected"),
     [
         ("none", ctl("status"), "cw-headctl status"),
+        ("none", command("clusterware-head-agent", "--check-config"), "cw-headctl config check"),
         ("none", ctl("setup"), RESTART),
         ("none", ctl("config", "apply"), RESTART),
         ("none", systemctl("reload", AGENT_UNIT), f"kill -HUP {os.getpid()}"),
