@@ -33,7 +33,7 @@ endif
 .PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate snapshots record-answers record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
-	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
+	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers (FULL=1: uncut)'
 	@echo 'make run           run a temporary head (HEADS=3: a cluster): as root in containers, else with --dev'
 	@echo 'make test          the linters and the quick tests        (TESTS="tests/files -k name": only these tests)'
 	@echo 'make test-release  the slow tests: clusters, packages, upgrades, a browser (ETCD=/path: with that etcd)'

@@ -15,6 +15,7 @@ from tests.demo import dev, throwaway
 from tests.demo.demo_site import Site
 from tests.demo.story import Story
 from tests.demo.tour import show_tour
+from tests.demo.transcript import Transcript
 from tests.support.heads import Heads
 
 _ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -50,7 +51,7 @@ def main(target: str, directory: str, size: str, *options: str) -> int:
                 site = site or dev.start_agents(stack, names, work)
                 site.prepare()
                 if target == "demo":
-                    Story(site).tell()
+                    Story(site, Transcript(site, shows_whole_answers="--full" in options)).tell()
                 else:
                     show_tour(site, work)
             finally:

@@ -6,12 +6,13 @@ import contextlib
 import http.client
 import json
 import shlex
+import shutil
 import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from agent.ctl.client.connection import AgentEndpoint, send_request
 from tests.demo import samples
@@ -19,8 +20,12 @@ from tests.support.heads.head import wait_for
 
 TIMEOUT = 120
 """Seconds for each step. An idle machine needs a tenth."""
+END_WITH_PARENT = ("setpriv", "--pdeathsig", "TERM") if shutil.which("setpriv") else ()
+"""Before a command: it ends even if the demo is killed."""
 _TOKEN_PATHS = ("/heads/down", "/database/clean")
 _PUBLIC_PATH = "/head/peerurl"
+
+T = TypeVar("T")
 
 
 class DemoHead(ABC):
@@ -44,6 +49,10 @@ class DemoHead(ABC):
     @abstractmethod
     def store(self) -> Path:
         """The file store, as a path for this process."""
+
+    @abstractmethod
+    def crash(self, service: str) -> None:
+        """End the main process of a service with SIGKILL."""
 
     @abstractmethod
     def power_off(self) -> None:
@@ -90,7 +99,9 @@ class Site:
 
     heads: Sequence[DemoHead]
     service: str | None
-    """A sample service that runs. None without a systemd that the demo may change."""
+    """A sample service that runs, and that systemd does not restart. None if the heads have no services."""
+    service_notice: str = ""
+    """Says that the services are simulated or skipped, and why. Empty with a real systemd."""
 
     @property
     def is_cluster(self) -> bool:
@@ -100,7 +111,7 @@ class Site:
     @property
     def target(self) -> DemoHead:
         """The head that answers the requests."""
-        return self.heads[1 if self.is_cluster else 0]
+        return select_target(self.heads)
 
     @property
     def credential_commands(self) -> list[str]:
@@ -125,6 +136,8 @@ class Site:
         if self.is_cluster:
             self.wait_for_cluster(self.heads)
         wait_for(self._has_unused_files, "the sample files to be older than [files] min_age", TIMEOUT, pause=0.2)
+        for head in self.heads:  # `status` shows the last scan, which may be from before the records.
+            head.poll("/head/files/unused")
 
     def wait_for_cluster(self, heads: Sequence[DemoHead]) -> None:
         """Wait until each of these heads finds all of them up, and the database has its voters."""
@@ -161,6 +174,11 @@ class Site:
     def _has_unused_files(self) -> bool:
         unused = {file["filename"] for file in self.target.poll("/head/files/unused") or ()}
         return unused == {*samples.UNUSED, samples.DEAD_UPLOAD}
+
+
+def select_target(heads: Sequence[T]) -> T:
+    """Return the head that answers the requests: the second one, if there are several."""
+    return heads[1] if len(heads) > 1 else heads[0]
 
 
 def write_script(path: Path, line: str) -> None:

@@ -96,8 +96,17 @@ def try_make_demo(wrap: Callable[..., Sequence[str]] = lambda *argv: argv) -> st
     assert len(set(re.findall(r"^\d+\. (\w+ \S+):", done.stdout, re.MULTILINE))) == 10, done.stdout
     successes = len(re.findall(r'^{"success": true', done.stdout, re.MULTILINE))
     assert ("All 10 answers are right" if successes == 10 else f"{successes} of 10 requests succeeded") in done.stdout
+    assert "Traceback" not in done.stderr, done.stderr
     assert_no_traces(done.stdout)
     return done.stdout
+
+
+def assert_shows_all_jobs(output: str) -> None:
+    """Check that `make demo` has skipped nothing, and shows what the agent does by itself."""
+    assert "All 10 answers are right" in output
+    assert re.search(
+        r"(?s)Service failed: .*Starting failed unit again: .*Service is up: .*Head is down: head3", output
+    )
 
 
 def assert_no_traces(output: str) -> None:
@@ -108,4 +117,4 @@ def assert_no_traces(output: str) -> None:
 
 
 def _environment() -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "HEADS", "TMP"))}
+    return {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "HEADS", "FULL", "TMP"))}

@@ -58,5 +58,8 @@ WantedBy=multi-user.target
 }
 """Unit files by name."""
 
+WITHOUT_RESTART = "clusterware-tftpd"
+"""Its unit has no Restart=, so only the agent starts it again after a crash."""
+
 STARTED = ("clusterware-dhcpd", "clusterware-tftpd", "clusterware-dns", "clusterware-worker@1", "httpd")
 """These services are enabled and run. The others are only installed."""

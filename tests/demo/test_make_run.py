@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.demo import samples
-from tests.demo.make_run import try_make_demo, try_make_run
+from tests.demo.make_run import assert_shows_all_jobs, try_make_demo, try_make_run
 from tests.support.agents.dev_agent import READ_ALL
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
@@ -41,6 +41,8 @@ def test_the_demo_shows_everything_on_booted_heads() -> None:
 
     assert "--dev" not in output
     assert "cannot show" not in output
+    assert "simulated" not in output
+    assert_shows_all_jobs(output)
 
 
 def test_each_printed_command_works_in_a_cluster_of_booted_heads() -> None:
@@ -73,6 +75,8 @@ def test_the_demo_of_a_user_touches_only_its_two_sample_units(machine: Head) -> 
     output = try_make_demo(as_user)
 
     assert "cannot show" not in output
+    assert "simulated" not in output
+    assert_shows_all_jobs(output)
     assert '"mine"' not in output
     assert list_units() == before
 

@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from tests.demo import samples
-from tests.demo.make_run import STOPPED, assert_no_traces, on_terminal, try_make_demo, try_make_run
+from tests.demo.make_run import (
+    STOPPED,
+    assert_no_traces,
+    assert_shows_all_jobs,
+    on_terminal,
+    try_make_demo,
+    try_make_run,
+)
 from tests.support.agents.dev_agent import AS_USER
 
 pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl"), pytest.mark.release]
@@ -16,12 +25,34 @@ def as_user(*argv: str) -> tuple[str, ...]:
 
 
 @pytest.mark.etcd
+@pytest.mark.bus
 def test_the_demo_sends_the_ten_requests_to_a_cluster() -> None:
     output = try_make_demo(as_user)
 
     assert "needs root. The agent runs with --dev" in output.splitlines()[0]
     assert "head3 dies" in output
     assert "head2 leaves the cluster" in output
+    assert_shows_all_jobs(output)
+    assert "simulated" in output.partition("2. GET /head/services")[0]
+    assert "simulated" in output.partition("answers are right")[2]
+    assert "BEGIN CERTIFICATE" not in output
+    assert "Run: cw-headctl services logs" not in output
+    assert "make demo FULL=1" in output
+
+
+@pytest.mark.etcd
+def test_without_a_bus_the_demo_skips_the_services_and_can_print_whole_answers(tmp_path: Path) -> None:
+    for program in Path("/usr/bin").iterdir():
+        if program.name != "dbus-daemon":
+            (tmp_path / program.name).symlink_to(program)
+
+    output = try_make_demo(lambda *argv: as_user("env", f"PATH={tmp_path}", *argv, "FULL=1"))
+
+    assert output.count("/head/services: skipped") == 2
+    assert "dbus-daemon" in output.partition("8 of 10 requests succeeded")[2]
+    assert "systemd-away" not in output
+    assert "BEGIN CERTIFICATE" in output
+    assert "...}" not in output
 
 
 def test_each_printed_command_works_on_one_head() -> None:
@@ -29,6 +60,7 @@ def test_each_printed_command_works_on_one_head() -> None:
 
     assert "Everything is well." in outputs[0]
     assert "Could not ask" not in outputs[0]
+    assert "Starting failed unit again" in outputs[-1]
     assert any(samples.DEAD_UPLOAD in output and "performed" in output for output in outputs)
     assert any(all(name in output for name in samples.UNUSED) for output in outputs)
 

@@ -36,6 +36,9 @@ class BootedHead(DemoHead):
     def store(self) -> Path:
         return self.path(self._head.store)
 
+    def crash(self, service: str) -> None:
+        self._head.systemctl("kill", "--signal=KILL", service)
+
     def power_off(self) -> None:
         if self._head.is_on:
             self._heads.power_off(self._head)
@@ -50,7 +53,7 @@ def start_agents(heads: Heads, booted: Sequence[Head], work: Path) -> Site:
     """Start the services and the agent of each head."""
     print("Starting a few services and the agent ...", flush=True)
     with ThreadPoolExecutor(4) as pool:
-        return Site(list(pool.map(lambda head: BootedHead(heads, head, work), booted)), "clusterware-dns")
+        return Site(list(pool.map(lambda head: BootedHead(heads, head, work), booted)), services.WITHOUT_RESTART)
 
 
 def furnish(head: Head) -> None:

@@ -1,4 +1,4 @@
-"""`make run`: commands to try, and a switch for the power of each head."""
+"""`make run`: commands to try, and scripts that crash a service and switch the power of a head."""
 
 from __future__ import annotations
 
@@ -8,27 +8,41 @@ from pathlib import Path
 
 from tests.demo import samples
 from tests.demo.demo_site import Site, write_script
-from tests.demo.screen import NO_SERVICES, bold
+from tests.demo.screen import bold, print_paragraph
 
 
 def show_tour(site: Site, work: Path) -> None:
-    """Print the commands, and switch heads off and on as the script `power` requests. Does not return."""
+    """Print the commands, and do what the scripts `power` and `crash` request. Does not return."""
     request = work / "request"
     answer = work / "answer"
     os.mkfifo(request)
     os.mkfifo(answer)
-    write_script(work / "power", f'echo "$1 $2" > {shlex.quote(str(request))} && cat {shlex.quote(str(answer))}')
+    for name in ("power", "crash"):
+        write_script(work / name, f'echo "{name} $*" > {shlex.quote(str(request))} && cat {shlex.quote(str(answer))}')
     commands = _list_head_commands(site)
+    if site.service:
+        commands += _list_crash_commands(site, shlex.quote(str(work / "crash")))
     if site.is_cluster:
         commands += _list_cluster_commands(site, shlex.quote(str(work / "power")))
-    if site.service is None:
-        print(f"No services: {NO_SERVICES}.")
+    if site.service_notice:
+        print_paragraph(site.service_notice)
     print(f"\n{bold('The agent runs. Try these commands in another terminal:')}\n")
     for meaning, command in commands:
         print(f"  # {meaning}\n  {command}\n")
     print(bold("Press Ctrl-C to stop the agent and remove its data."), flush=True)
     while True:
-        answer.write_text(_switch(site, request.read_text().split()))
+        script, *words = request.read_text().split() or ["power"]
+        answer.write_text(_crash(site, words) if script == "crash" else _switch(site, words))
+
+
+def _crash(site: Site, words: list[str]) -> str:
+    running = [service["name"] for service in site.target.poll("/head/services") or () if service["pid"]]
+    if not running:
+        return f"no service runs on {site.target.name}\n"
+    if len(words) != 1 or words[0] not in running:
+        return f"usage: crash {'|'.join(running)}\n"
+    site.target.crash(words[0])
+    return ""
 
 
 def _switch(site: Site, words: list[str]) -> str:
@@ -70,6 +84,16 @@ def _list_head_commands(site: Site) -> list[tuple[str, str]]:
     ]
 
 
+def _list_crash_commands(site: Site, crash: str) -> list[tuple[str, str]]:
+    target = f"{shlex.quote(str(site.target.entrance))} cw-headctl"
+    is_ready = f"{target} services status {site.service} >/dev/null"
+    return [
+        (f"Let a service of {site.target.name} crash", f"{crash} {site.service}"),
+        ("Wait until the agent has restarted it", f"until {is_ready}; do sleep 1; done"),
+        ("What the agent saw and did", f"{target} logs --unit {site.service}"),
+    ]
+
+
 def _list_cluster_commands(site: Site, power: str) -> list[tuple[str, str]]:
     first = f"{shlex.quote(str(site.heads[0].entrance))} cw-headctl"
     last = shlex.quote(str(site.heads[-1].entrance))
@@ -77,6 +101,7 @@ def _list_cluster_commands(site: Site, power: str) -> list[tuple[str, str]]:
     return [
         (f"Simulate a power failure of {name}", f"{power} off {name}"),
         ("Wait until the other heads report it", f"until {first} heads down | grep -w {name}; do sleep 1; done"),
+        (f"The agent's log lines about {name}", f"{first} logs --head-uid {name}"),
         ("Show what to do (status 3: there is a problem)", f"{first} status"),
         (f"Remove {name} from the cluster", _request(site, "DELETE", "/heads/down")),
         (f"Switch {name} on", f"{power} on {name}"),

@@ -30,7 +30,7 @@ class Refusal(Exception):
 class FakeSystemd:
     """The part of systemd that the agent uses. Tests use it like an operator: `install`, `kill`, `reload`."""
 
-    def __init__(self, bus: PrivateBus) -> None:
+    def __init__(self, bus: PrivateBus, first_pid: int = 1000) -> None:
         self._private = bus
         self._files: dict[str, UnitFile] = {}
         self._units: dict[str, FakeUnit] = {}
@@ -38,7 +38,7 @@ class FakeSystemd:
         self._subscribed: set[str] = set()
         self._jobs: dict[int, tuple[str, asyncio.Task[None]]] = {}
         self._numbers = itertools.count(1)
-        self._pids = itertools.count(1000)
+        self._pids = itertools.count(first_pid)
         self._later: set[asyncio.Task[None]] = set()
         self.unmet_conditions: set[str] = set()
         self.denied: set[tuple[str, str]] = set()

@@ -99,6 +99,7 @@ class FakeUnit:
             "ExecMainStatus": Variant("i", 9 if self.result == "signal" else 0),
             "Type": Variant("s", "simple"),
             "ConditionTimestamp": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
+            "ConditionTimestampMonotonic": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionResult": Variant("b", not self.skipped_at),
             "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
             "RefuseManualStop": Variant("b", False),  # noqa: FBT003

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 _CONFIG = """\
@@ -22,10 +23,11 @@ class PrivateBus:
         self._config = directory / "bus.conf"
         self._daemon: subprocess.Popen[str] | None = None
 
-    def start(self) -> None:
-        """Start the daemon and wait until it listens."""
+    def start(self, launcher: Sequence[str] = ()) -> None:
+        """Start the daemon and wait until it listens. `launcher` is put before its command line."""
         self._config.write_text(_CONFIG)
         command = [
+            *launcher,
             "dbus-daemon",
             f"--config-file={self._config}",
             "--nofork",
