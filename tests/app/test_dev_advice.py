@@ -27,7 +27,7 @@ INSTALL_ETCD = command("apt-get", "install", "etcd-server").then(systemctl("mask
         ("none", command("clusterware-head-agent", "--check-config"), "cw-headctl config check"),
         ("none", ctl("setup"), RESTART),
         ("none", ctl("config", "apply"), RESTART),
-        ("none", systemctl("reload", AGENT_UNIT), f"kill -HUP {os.getpid()}"),
+        pytest.param("none", systemctl("reload", AGENT_UNIT), f"kill -HUP {os.getpid()}", id="reload"),
         ("none", systemctl("mask", "--now", AGENT_UNIT), "stop the agent"),
         ("none", systemctl("restart", f"{AGENT_UNIT}.socket", f"{AGENT_UNIT}.service"), RESTART),
         ("none", ctl("status").then(systemctl("restart", ETCD_UNIT)), f"cw-headctl status, then {RESTART}"),

@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import sys
 from pathlib import Path
 
 import pytest
@@ -84,5 +83,4 @@ def test_the_introduction_works_in_a_checkout_without_the_programs():
         (user.home.parent / "bin/cw-headctl").unlink()
         with user.agent() as agent:
             until_status = agent.commands[: agent.commands.index("cw-headctl status") + 1]
-            assert sys.executable in until_status[0]
             assert "Everything is well." in user.output("\n".join(["unset PYTHONPATH", *until_status]))

@@ -55,6 +55,7 @@ def test_without_a_bus_the_demo_skips_the_services_and_can_print_whole_answers(t
     assert "...}" not in output
 
 
+@pytest.mark.bus
 def test_each_printed_command_works_on_one_head() -> None:
     _, outputs = try_make_run(wrap=as_user)
 
