@@ -18,7 +18,7 @@ def test_documented_endpoints_are_those_of_the_route_table() -> None:
 
 
 def test_the_readme_and_the_guide_have_the_endpoints_of_the_specification() -> None:
-    rows = re.findall(r"(?m)^\| `([A-Z]+) (\S+)` \| (.*?) \|", (ROOT / "README.md").read_text())
+    rows = re.findall(r"(?m)^\| \[`([A-Z]+) (\S+)`\]\S+ \| (.*?) \|", (ROOT / "README.md").read_text())
     routes = {(route.method, route.path): route for route in ROUTES}
     for method, path, who in rows:
         route = routes[method, path]
