@@ -47,10 +47,13 @@ class Result(Generic[T]):
     def rendered(self, rewrite: Callable[[Message], Message] | None = None) -> Result[T]:
         """Run both views now, and return a result that shows their blocks. `rewrite` changes each message."""
         pipe = self.for_pipe()
-        terminal = self.for_terminal()
         if rewrite:
             pipe = map_messages(pipe, rewrite)
-            terminal = map_messages(terminal, rewrite)
+        terminal = pipe  # A single view runs only once: it may render every file of the store.
+        if self.terminal_view:
+            terminal = self.for_terminal()
+            if rewrite:
+                terminal = map_messages(terminal, rewrite)
         return replace(self, view=lambda _: pipe, terminal_view=lambda _: terminal)
 
 
