@@ -6,7 +6,7 @@ from os.path import dirname, relpath
 
 import pytest
 
-from agent.ctl.commands.files.kept_files import format_kept
+from agent.ctl.commands.files.kept_views import format_kept
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.fakes.file_service import FilesSetup
 

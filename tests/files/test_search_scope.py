@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.ctl.commands.files.kept_files import format_kept
+from agent.ctl.commands.files.kept_views import format_kept
 from agent.files.findings import check_keep_patterns
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.scope import MAX_SMALL_TREE

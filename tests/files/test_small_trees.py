@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.ctl.commands.files.kept_files import format_kept
+from agent.ctl.commands.files.kept_views import format_kept
 from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_SCRIPT_SIZE, MAX_SMALL_TREES_SIZE, MAX_TOTAL_SIZE
 from agent.files.references.walk import MAX_DEPTH

@@ -64,6 +64,10 @@ class ApiResponse(Generic[Data, Meta]):
         """Decode `raw_kept`. Raises ValueError if the answer has another form."""
         return [decode(item, kind) for item in self.raw_kept]
 
+    def beside(self, field: str, kind: TypeForm[T]) -> T:
+        """Decode another field that the answer has beside the data. Raises ValueError if it has another form."""
+        return decode(self.envelope[field], kind)
+
 
 def decode(value: Any, kind: TypeForm[T]) -> T:
     """Return JSON of the agent as a type of a feature's `wire.py`. Raises ValueError if it has another form."""

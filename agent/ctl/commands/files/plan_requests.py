@@ -1,4 +1,4 @@
-"""Sends a confirmed plan to the agent, which then removes nothing that the operator has not seen."""
+"""Makes the requests for a confirmed plan. The agent then removes nothing that the operator has not seen."""
 
 from __future__ import annotations
 
@@ -6,33 +6,21 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from agent.base.endpoint import Data, Endpoint, Meta
-from agent.ctl.client.api import ApiResponse, request
-from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.display.errors import after_changes
+from agent.ctl.client.api import ApiResponse
 
 
-def send_plan(
-    agent: AgentEndpoint,
-    endpoint: Endpoint[Data, Any, Meta],
-    shown: ApiResponse[Any, Any],
-    keys: Sequence[str],
-    *,
-    doing: str,
-) -> list[ApiResponse[Data, Meta]]:
-    """Post the fields `keys` of the items that were shown, in as many requests as they need. Raises CliError."""
+def split_plan(shown: ApiResponse[Any, Any], keys: Sequence[str]) -> Iterator[Any]:
+    """Yield the fields `keys` of the items that were shown, in as many request bodies as they need."""
     items = [{key: item[key] for key in keys} for item in shown.raw_data]
-    replies: list[ApiResponse[Data, Meta]] = []
-    for part in _split(items, shown.raw_meta["max_plan_bytes"]):
-        with after_changes(any(reply.raw_data for reply in replies)):
-            replies.append(request(agent, endpoint, {"plan": part}, doing=doing))
-    return replies
+    return _split(items, shown.raw_meta["max_plan_bytes"])
 
 
-def _split(items: Sequence[object], limit: int) -> Iterator[Sequence[object]]:
-    """Halve the items until the body of each part has at most `limit` bytes."""
-    if len(items) == 1 or len(json.dumps({"plan": items})) <= limit:
-        yield items
-    else:
-        yield from _split(items[: len(items) // 2], limit)
-        yield from _split(items[len(items) // 2 :], limit)
+def _split(items: Sequence[object], limit: int) -> Iterator[object]:
+    """Halve the items until each body has at most `limit` bytes."""
+    body = {"plan": items}
+    if len(items) == 1 or len(json.dumps(body)) <= limit:
+        yield body
+        return
+    middle = len(items) // 2
+    yield from _split(items[:middle], limit)
+    yield from _split(items[middle:], limit)

@@ -1,0 +1,110 @@
+"""Says why files stay, and what the search for unused files could not know."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from agent.base.advice import Message, Text, ctl, head
+from agent.base.formatting import format_bytes, join_some
+from agent.ctl.commands.shared.unasked_heads import format_unasked
+from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
+from agent.ctl.display.formats import format_count
+from agent.files.wire import KeptFile, KeptGroup, RemovalMeta, UnusedMeta
+
+_MAX_REASONS = 20
+"""The most files, or directories, of which the reason is shown. The rest is a number."""
+
+
+def format_kept(meta: UnusedMeta, *, named: bool = False) -> list[Line]:
+    """Say why files stay, and what was not read. Every file that was `named` has its line."""
+    if named:
+        lines = [file_line(f"Not removed: {file.filename}", file.message) for file in meta["kept"]]
+    else:
+        lines = list(_summarize_kept(meta))
+    return [*lines, *_format_warnings(meta)]
+
+
+def format_dangling(meta: UnusedMeta, verb: str) -> Iterator[Line]:
+    """Name the links that a removal leaves without their file."""
+    if links := [dangling.link for dangling in meta.get("dangling", [])]:
+        yield file_line(f"Links that {verb} to nothing: {join_some(links, _MAX_REASONS)}")
+
+
+def format_overruled(meta: RemovalMeta) -> Iterator[Line]:
+    """Name each reference that a removal would overrule. An agent before 0.8.0 sends none."""
+    guesses = meta.get("overruled", [])
+    if not guesses:
+        return
+    total = meta.get("overruled_total", 0)
+    yield f"This overrules {format_count(total, 'reference')}. Go on only if each is a wrong guess:"
+    for guess in guesses:
+        where = _on_head(guess.head)
+        yield Labelled("  ", Message('"{}" in {}{} may refer to {}', guess.word, guess.place, where, guess.first))
+    if total > len(guesses):
+        yield f"  and {total - len(guesses)} more"
+
+
+def file_line(file: str, reason: Text = "") -> Line:
+    """Return a line about a file. A terminal keeps the part with its name whole, and does not interpret it."""
+    if not reason:
+        return Verbatim(file)
+    return Variant(Message("{}: {}", file, reason), Verbatim(f"{file}:"), Labelled("  ", reason))
+
+
+def _summarize_kept(meta: UnusedMeta) -> Iterator[Line]:
+    groups = meta.get("kept_groups", [])
+    shown = groups[:_MAX_REASONS]
+    yield from map(_format_group, shown)
+    if any(group.overrule for group in shown):  # No command: only the administrator knows which guess is wrong.
+        yield "Nodes may need these files. If you know that one is unused, name it to `files rm` with --overrule."
+    # The files of a group are in `kept` too, with the reason of their group.
+    reasons = {group.reason for group in groups}
+    ungrouped = [file for file in meta["kept"] if file.reason not in reasons]
+    yield from _format_reasons("Kept", ungrouped, meta["kept_total"] - sum(group.files for group in shown))
+    yield from _format_reasons("Not scanned:", meta["skipped"], len(meta["skipped"]))
+    if unsearched := meta.get("unsearched"):
+        reason = "too large, unreadable or excluded. Protect files that only these name with [files] keep."
+        yield file_line(f"Not fully searched for references: {join_some(unsearched)}", reason)
+
+
+def _format_warnings(meta: UnusedMeta) -> Iterator[Line]:
+    for pattern in meta["unmatched_keep"]:
+        yield f"Warning: `{pattern}` of [files] keep matches no file, so it protects nothing."
+    for pattern in meta.get("unmatched_unsearched", []):
+        yield f"Warning: `{pattern}` of [files] unsearched matches no file."
+    for text in meta.get("unread", [])[:_MAX_REASONS]:
+        where = _on_head(text.head)
+        reason = Message("the text file{} {}. Only the files that it last named are kept.", where, text.explanation)
+        yield file_line(f"Warning: {text.filename}", reason)
+    yield from format_unasked(meta.get("unasked", []))
+
+
+def _format_group(group: KeptGroup) -> Line:
+    size = _size_suffix(group.bytes)
+    if group.files == 1 or not group.word:
+        return file_line(f"Kept {join_some([group.first], total=group.files)}{size}", group.reason)
+    where = _on_head(group.head)
+    cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, where, group.first)
+    return file_line(f"Kept {format_count(group.files, 'file')}{size}", cause)
+
+
+def _format_reasons(label: str, files: Sequence[KeptFile], total: int) -> Iterator[Line]:
+    """Yield a line for each of the first files: failures, then those with a command that helps, then the largest."""
+    ranked = sorted(files, key=lambda file: (not file.failed, not file.command, -(file.size or 0), file.filename))
+    shown = ranked[:_MAX_REASONS]
+    for file in shown:
+        yield file_line(f"{label} {file.filename}{_size_suffix(file.size)}", file.message)
+    if total > len(shown):
+        yield Message("{} {} more. To list them: {}", label, total - len(shown), ctl("files", "unused", "--json"))
+
+
+def _on_head(uid: str | None) -> Text:
+    if not uid:
+        return ""
+    return Message(" on {}", head(uid))
+
+
+def _size_suffix(size: int | None) -> str:
+    if not size:
+        return ""
+    return f", {format_bytes(size)}"

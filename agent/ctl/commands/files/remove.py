@@ -1,0 +1,109 @@
+"""cw-headctl files rm."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.ctl.client.api import request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.progress import show_progress
+from agent.ctl.commands.files import unused_views as views
+from agent.ctl.commands.files.filenames import resolve_filename
+from agent.ctl.commands.files.plan_requests import split_plan
+from agent.ctl.commands.files.results import Removal, RemovalPlan
+from agent.ctl.commands.files.search_answers import RemovalAnswer, RemovalReply, merge_parts, select_details
+from agent.ctl.commands.shared.confirmed_plan import accepts_plan, check_plan_not_grown
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import CliError, ExitStatus, after_changes, degraded_if
+from agent.ctl.display.formats import format_count
+from agent.ctl.display.result import Result
+from agent.files.wire import REMOVE_FILES, REMOVE_UNUSED, SEARCH_PROGRESS, RemoveFilesRequest, StoredFile
+
+
+def remove_files(arguments: Arguments) -> Result[RemovalPlan] | Result[Removal]:
+    """Move files to the trash. Degraded if a named or a planned file stays, or if an error keeps an unused one."""
+    doing = _describe_action(arguments)
+    if arguments.overrule and not arguments.filename:
+        raise CliError(f"cannot {doing}: --overrule needs the names of the files or directories", ExitStatus.USAGE)
+    dry_run = _request_removal(arguments, arguments.agent, dry_run=True)
+    if not dry_run.raw_data:
+        return _to_result(arguments, RemovalAnswer.of(dry_run), planned=())
+    plan = _to_plan(arguments, dry_run)
+    if arguments.dry_run:
+        return plan
+    if refusal := plan.value.refusal:
+        raise CliError(f"cannot {doing}: {refusal} To see the files, add --dry-run. To remove them, add --force")
+    arguments.display.confirm(doing, plan)
+    return _to_result(arguments, _remove_confirmed(arguments, dry_run), plan.value.files)
+
+
+def _describe_action(arguments: Arguments) -> str:
+    if arguments.filename:
+        return f"remove {format_count(len(arguments.filename), 'file')}"
+    return "remove the unused files"
+
+
+def _to_plan(arguments: Arguments, dry_run: RemovalReply) -> Result[RemovalPlan]:
+    answer = RemovalAnswer.of(dry_run)
+    plan = RemovalPlan(
+        files=answer.files,
+        meta=answer.meta,
+        are_named=bool(arguments.filename),
+        head_name=arguments.agent.head_name,
+        refusal=None if arguments.force else answer.meta.get("refused"),
+    )
+    as_json = answer.as_json() | select_details(dry_run.raw_meta, "overruled")
+    if plan.refusal:  # --all-heads must not ask for consent to a plan that is refused.
+        return Result(plan, views.removal_plan, json=as_json | {"refused": plan.refusal})
+    items = frozenset((file.filename, file.modified) for file in plan.files)
+    return Result(plan, views.removal_plan, json=as_json, to_confirm=items)
+
+
+def _to_result(arguments: Arguments, answer: RemovalAnswer, planned: Sequence[StoredFile]) -> Result[Removal]:
+    removal = Removal(
+        files=answer.files, meta=answer.meta, are_named=bool(arguments.filename), is_dry_run=arguments.dry_run
+    )
+    status = degraded_if(_is_incomplete(removal, planned))
+    return Result(removal, views.removed, json=answer.as_json(), exit_status=status, changed=bool(removal.files))
+
+
+def _is_incomplete(removal: Removal, planned: Sequence[StoredFile]) -> bool:
+    if removal.has_errors and not removal.is_dry_run:
+        return True
+    kept = {file.filename for file in removal.meta["kept"]}
+    if removal.are_named:
+        return bool(kept)
+    return any(file.filename in kept for file in planned)
+
+
+def _remove_confirmed(arguments: Arguments, shown: RemovalReply) -> RemovalAnswer:
+    """Remove the files that were shown. The answer also has the files that the plan keeps."""
+    if not accepts_plan(shown):
+        return RemovalAnswer.of(_remove_on_older_agent(arguments, shown))
+    doing = _describe_action(arguments)
+    endpoint = REMOVE_FILES.query(force=arguments.force, overrule=arguments.overrule)
+    parts: list[RemovalReply] = []
+    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
+        for body in split_plan(shown, ("filename", "modified")):
+            with after_changes(any(part.raw_data for part in parts)):
+                parts.append(request(arguments.agent, endpoint, body, doing=doing))
+    return merge_parts(parts, shown)
+
+
+def _remove_on_older_agent(arguments: Arguments, shown: RemovalReply) -> RemovalReply:
+    """Remove the files through an agent that takes no plan back."""
+    if not arguments.yes:
+        current = _request_removal(arguments, arguments.agent, dry_run=True)
+        check_plan_not_grown(_describe_action(arguments), shown.raw_data, current.raw_data, "filename")
+    return _request_removal(arguments, arguments.agent)
+
+
+def _request_removal(arguments: Arguments, agent: AgentEndpoint, *, dry_run: bool = False) -> RemovalReply:
+    """Let the agent select the files: all that are unused, or those of the named ones."""
+    doing = _describe_action(arguments)
+    flags = {"dry_run": dry_run, "force": arguments.force and not dry_run, "overrule": arguments.overrule}
+    with show_progress(agent, SEARCH_PROGRESS, doing):
+        if not arguments.filename:
+            return request(agent, REMOVE_UNUSED.query(**flags), doing=doing)
+        body = RemoveFilesRequest(frozenset(resolve_filename(agent, name) for name in arguments.filename))
+        return request(agent, REMOVE_FILES.query(**flags), body, doing=doing)

@@ -1,0 +1,87 @@
+"""cw-headctl files trash, restore and empty-trash."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.ctl.client.api import ApiResponse, decode, request
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.files import trash_views as views
+from agent.ctl.commands.files.plan_requests import split_plan
+from agent.ctl.commands.files.results import Deletion, Restoration
+from agent.ctl.commands.shared.confirmed_plan import accepts_plan, check_plan_not_grown
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import after_changes, degraded_if
+from agent.ctl.display.result import Result
+from agent.files.wire import (
+    EMPTY_TRASH,
+    EMPTY_TRASH_PLANNED,
+    LIST_TRASH,
+    RESTORE_FILES,
+    KeptFile,
+    RestoreFilesRequest,
+    Totals,
+    TrashEntry,
+    TrashMeta,
+)
+
+_TrashReply = ApiResponse[list[TrashEntry], TrashMeta]
+_DeletionReply = ApiResponse[list[TrashEntry], Totals]
+_EMPTY = "empty the trash"
+_ENTRY_KEYS = ("filename", "slot")
+
+
+def list_trash(arguments: Arguments) -> Result[list[TrashEntry]]:
+    """List the removed files that can be restored."""
+    reply = _request_trash(arguments.agent)
+    return Result(reply.data, views.content, json=reply.raw_data)
+
+
+def restore(arguments: Arguments) -> Result[Restoration]:
+    """Restore removed files. Degraded if some were not restored."""
+    body = RestoreFilesRequest(tuple(arguments.filename), arguments.slot)
+    reply = request(arguments.agent, RESTORE_FILES, body, doing="restore the files")
+    done = Restoration(reply.data, reply.kept(KeptFile), reply.beside("other_copies", list[TrashEntry]))
+    as_json = {"restored": reply.raw_data, "kept": reply.raw_kept}
+    return Result(done, views.restored, json=as_json, exit_status=degraded_if(done.kept), changed=bool(done.restored))
+
+
+def empty_trash(arguments: Arguments) -> Result[list[TrashEntry]] | Result[Deletion]:
+    """Delete everything in the trash permanently. Degraded if an error keeps a file."""
+    shown = _request_trash(arguments.agent)
+    files = shown.data
+    if not files:
+        return Result(files, views.content, json={"removed": []}, changed=False)
+    plan = Result(files, views.deletion_plan, json={"removed": shown.raw_data})
+    if arguments.dry_run:
+        return plan
+    arguments.display.confirm(_EMPTY, plan, word="empty")
+    return _merge_deletions(_delete_confirmed(arguments, shown))
+
+
+def _request_trash(agent: AgentEndpoint) -> _TrashReply:
+    return request(agent, LIST_TRASH, doing="list the trash")
+
+
+def _delete_confirmed(arguments: Arguments, shown: _TrashReply) -> list[_DeletionReply]:
+    agent = arguments.agent
+    if not accepts_plan(shown):
+        if not arguments.yes:
+            check_plan_not_grown(_EMPTY, shown.raw_data, _request_trash(agent).raw_data, *_ENTRY_KEYS)
+        return [request(agent, EMPTY_TRASH.query(force=arguments.force), doing=_EMPTY)]
+    parts: list[_DeletionReply] = []
+    for body in split_plan(shown, _ENTRY_KEYS):
+        with after_changes(any(part.raw_data for part in parts)):
+            parts.append(request(agent, EMPTY_TRASH_PLANNED.query(force=arguments.force), body, doing=_EMPTY))
+    return parts
+
+
+def _merge_deletions(parts: Sequence[_DeletionReply]) -> Result[Deletion]:
+    raw_deleted = [file for part in parts for file in part.raw_data]
+    raw_kept = [file for part in parts for file in part.raw_kept]
+    done = Deletion(decode(raw_deleted, list[TrashEntry]), decode(raw_kept, list[KeptFile]))
+    as_json = {"removed": raw_deleted}
+    if raw_kept:
+        as_json["kept"] = raw_kept
+    status = degraded_if(any(file.failed for file in done.kept))
+    return Result(done, views.deleted, json=as_json, exit_status=status, changed=bool(done.deleted))

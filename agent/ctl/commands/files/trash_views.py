@@ -1,0 +1,66 @@
+"""The output of files trash, restore and empty-trash."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from agent.base.advice import Message, ctl
+from agent.base.formatting import format_bytes
+from agent.ctl.commands.files.kept_views import file_line
+from agent.ctl.commands.files.results import Deletion, Restoration
+from agent.ctl.display.blocks import Block, Table, age
+from agent.ctl.display.formats import format_count
+from agent.files.wire import TrashEntry
+
+_COLUMNS = ("file", "size", "removed")
+
+
+def content(files: Sequence[TrashEntry]) -> Iterator[Block]:
+    """Render the trash. The column `slot` appears only if it is needed to tell two files apart."""
+    if not files:
+        yield "The trash is empty."
+        return
+    copies = Counter(file.filename for file in files)
+    repeated = next((file for file in files if copies[file.filename] > 1), None)
+    if repeated:
+        yield Table((*_COLUMNS, "slot"), [(*_row(file), file.slot) for file in files])
+    else:
+        yield Table(_COLUMNS, [_row(file) for file in files])
+    yield f"{_format_sum(files)}."
+    if repeated:
+        choose = ctl("files", "restore", "--slot", repeated.slot, "--", repeated.filename)
+        yield Message("Of several copies with one name, the newest is restored. To choose another: {}", choose)
+
+
+def restored(done: Restoration) -> Iterator[Block]:
+    """Render which files are back in the store."""
+    for file in done.restored:
+        yield file_line(f"Restored {file.filename}")
+    for kept in done.kept:
+        yield file_line(f"Not restored: {kept.filename}", kept.message)
+    if done.other_copies:
+        names = ", ".join(dict.fromkeys(file.filename for file in done.other_copies))
+        slots = ", ".join(dict.fromkeys(file.slot for file in done.other_copies))
+        yield f"The trash has further copies of {names}, in slot {slots}. To choose one, add --slot."
+
+
+def deletion_plan(files: Sequence[TrashEntry]) -> Iterator[Block]:
+    """Render the files that would be deleted."""
+    yield Table(_COLUMNS, [_row(file) for file in files])
+    yield f"{_format_sum(files)} would be removed permanently. They cannot be restored."
+
+
+def deleted(done: Deletion) -> Iterator[Block]:
+    """Render how much was deleted, and why files stay."""
+    yield f"Deleted permanently: {_format_sum(done.deleted)}."
+    for file in done.kept:
+        yield file_line(f"Not removed: {file.filename}", file.message)
+
+
+def _row(file: TrashEntry) -> tuple[object, ...]:
+    return file.filename, format_bytes(file.size), age(file.removed)
+
+
+def _format_sum(files: Sequence[TrashEntry]) -> str:
+    return f"{format_count(len(files), 'file')}, {format_bytes(sum(file.size for file in files))}"
