@@ -5,83 +5,72 @@ from __future__ import annotations
 import json
 import os
 import sys
-from argparse import Namespace
 from collections import Counter
-from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec import Struct
+from msgspec.structs import asdict
+
 from agent.base.advice import Message, ctl, operands
-from agent.base.formatting import format_bytes
-from agent.ctl.client.api import request
-from agent.ctl.commands.shared.command_result import CommandResult, confirm
-from agent.ctl.display.blocks import Prose
+from agent.ctl.client.api import decode, request
+from agent.ctl.commands.database import backup_views as views
+from agent.ctl.commands.database.results import SavedFile
+from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
-from agent.ctl.display.formats import format_count
+from agent.ctl.display.result import Result
 from agent.database.packed_backups import describe_packed
-from agent.database.wire import LOAD_RECORDS, PLAN_LOAD, SAVE_RECORDS, ObjectChange
+from agent.database.wire import LOAD_RECORDS, PLAN_LOAD, SAVE_RECORDS, LoadPlan, LoadResult
 
 _TIMEOUT = 900.0
 
 
-def save(arguments: Namespace) -> CommandResult | None:
+class _Record(Struct, frozen=True):
+    kind: str
+
+
+class _Document(Struct, frozen=True):
+    """The fields that `save` reads. `SavedRecords` would refuse the further fields of a newer agent."""
+
+    records: list[_Record]
+
+
+def save_records(arguments: Arguments) -> Result[SavedFile] | None:
     """Write the records to a file that only its owner can read, or to standard output."""
     path = arguments.file
     if path != "-" and os.path.lexists(path) and not arguments.force:
         raise CliError(f"cannot save to {path}: it exists. Name another file, or add --force", ExitStatus.USAGE)
-    data = request(arguments.agent, SAVE_RECORDS, doing="save the records", timeout=_TIMEOUT).raw_data
-    text = json.dumps(data, indent=1) + "\n"
+    document = request(arguments.agent, SAVE_RECORDS, doing="save the records", timeout=_TIMEOUT).raw_data
+    text = json.dumps(document, indent=1) + "\n"
     if path == "-":
         sys.stdout.write(text)
         return None
-    _write(path, text)
-    amounts = Counter(record["kind"] for record in data["records"])
-    line = f"Saved to {path}, {format_bytes(len(text))}: {_format_amounts(amounts)}."
-    return CommandResult({"file": path, "bytes": len(text), "records": amounts}, lines=[line], changed=True)
+    _write_document(path, text)
+    saved = SavedFile(path, len(text), Counter(record.kind for record in decode(document, _Document).records))
+    return Result(saved, views.records_saved, json=asdict(saved), changed=True)
 
 
-def load(arguments: Namespace) -> CommandResult:
+def load_records(arguments: Arguments) -> Result[LoadPlan] | Result[LoadResult]:
     """Add and change objects as a file has them."""
-    agent, doing, body = arguments.agent, f"load {arguments.file}", {"saved": _read(arguments.file)}
+    doing = f"load {arguments.file}"
     # The document is sent as it is: the agent names its faults.
-    reply = request(agent, PLAN_LOAD, json.dumps(body).encode(), doing=doing, timeout=_TIMEOUT)
-    data = reply.raw_data
-    planned = reply.data
-    lines = [f"Warning: {warning}" for warning in planned.warnings]
-    if planned.ignored:
-        lines.append(f"Skipped, because only objects are loaded: {_format_amounts(planned.ignored)}.")
-    actions = Counter(step.action for step in planned.steps)
-    lines.append(
-        f"{actions['add']} to add, {actions['change']} to change, {planned.same} the same, "
-        f"{planned.kept} only here and kept."
-    )
-    if not planned.steps:
-        return CommandResult(
-            {"plan": data, "written": 0, "backup": None}, lines=[*lines, "Nothing to do."], changed=False
-        )
-    plan = show_changes(data, planned.steps, lines)
+    document = _read_document(arguments.file)
+    body = json.dumps({"saved": document}).encode()
+    planned = request(arguments.agent, PLAN_LOAD, body, doing=doing, timeout=_TIMEOUT)
+    plan = planned.data
+    if not plan.steps:
+        as_json = {"plan": planned.raw_data, "written": 0, "backup": None}
+        return Result(plan, views.load_plan, json=as_json, changed=False)
+    shown = Result(plan, views.load_plan, json=planned.raw_data)
     if arguments.dry_run:
-        return plan
-    confirm(arguments, doing, plan, word="load")
-    content = json.dumps({**body, "plan": planned.plan}).encode()
-    loaded = request(agent, LOAD_RECORDS, content, doing=doing, timeout=_TIMEOUT)
-    data = loaded.raw_data
-    done = loaded.data
-    backup = f"; the backup is {done.backup.name}" if done.backup else ""
-    line = f"Loaded {format_count(done.written, 'record')}{backup}."
-    return CommandResult(data, lines=[line], changed=bool(done.written))
+        return shown
+    arguments.display.confirm(doing, shown, word="load")
+    body = json.dumps({"saved": document, "plan": plan.plan}).encode()
+    reply = request(arguments.agent, LOAD_RECORDS, body, doing=doing, timeout=_TIMEOUT)
+    done = reply.data
+    return Result(done, views.records_loaded, json=reply.raw_data, changed=bool(done.written))
 
 
-def show_changes(plan: Any, steps: Sequence[ObjectChange], lines: Sequence[str]) -> CommandResult:
-    """Return the plan of a load or a restore as a table."""
-    rows = [(step.action, step.kind, step.name or step.uid, ", ".join(step.fields) or None) for step in steps]
-    return CommandResult(plan, ("action", "kind", "name", Prose("fields")), rows, lines)
-
-
-def _format_amounts(amounts: Mapping[str, int]) -> str:
-    return ", ".join(format_count(amount, kind) for kind, amount in amounts.items())
-
-
-def _read(path: str) -> dict[str, Any]:
+def _read_document(path: str) -> dict[str, Any]:
     """Return the document in a file. It may be in the envelope of GET /database/records."""
     advice = "Give a file that `database save` wrote"
     content = b""
@@ -105,7 +94,7 @@ def _read(path: str) -> dict[str, Any]:
     return saved
 
 
-def _write(path: str, text: str) -> None:
+def _write_document(path: str, text: str) -> None:
     """Replace a file, completely or not at all."""
     import tempfile  # The other commands of `database` start without it.
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 import hashlib
 import ssl
 import sys
-from typing import Any
 
-from agent.cluster.wire import FORM_CLUSTER
+from agent.cluster.wire import FORM_CLUSTER, MigrationResult
 from agent.ctl.client.agent_info import get_cluster_info
-from agent.ctl.client.api import request
+from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.restart_wait import wait_for_restart
 from agent.ctl.commands.shared.options import Arguments
@@ -20,7 +19,7 @@ JOIN_TIMEOUT = 600.0
 """Seconds for a join or a leave: etcd may have to copy its data first."""
 
 
-def form_cluster(arguments: Arguments, run: str | None) -> dict[str, Any]:
+def form_cluster(arguments: Arguments, run: str | None) -> ApiResponse[MigrationResult, None]:
     """Move the records of a single head to etcd, and return the agent's answer. Without a terminal, do not ask."""
     doing = "form a cluster"
     lines = [
@@ -32,9 +31,9 @@ def form_cluster(arguments: Arguments, run: str | None) -> dict[str, Any]:
     else:
         for line in lines:
             eprint(line)
-    data = request(arguments.agent, FORM_CLUSTER, doing=doing).raw_data
+    reply = request(arguments.agent, FORM_CLUSTER, doing=doing)
     wait_for_restart(arguments.agent, run, doing)
-    return dict(data)
+    return reply
 
 
 def read_ca_sha256(agent: AgentEndpoint, doing: str) -> str:

@@ -14,7 +14,9 @@ from agent.images.wire import ObjectEndpoints
 def describe_source(origin: RecordSource) -> list[str]:
     """Return the lines that say which records a head continues with. None for an agent that does not say it."""
     names = {"member": "this head's member of the database", "copy": "the agent's copy"}
-    lines = [f"The records come from {names[origin.source]}: {origin.reason}."] if origin.reason else []
+    lines = []
+    if origin.reason:
+        lines.append(f"The records come from {names[origin.source]}: {origin.reason}.")
     if origin.unread_data:
         lines.append(
             "Warning: the last changes of images, boot configurations and other objects may be missing. "

@@ -1,0 +1,129 @@
+"""The output of the commands that back up, restore, save and load the records."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from agent.base.advice import Message, ctl, moment
+from agent.base.formatting import format_bytes, join_some
+from agent.ctl.commands.database.results import Restoration, RestoreProposal, SavedFile
+from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
+from agent.ctl.display.formats import format_count
+from agent.database.wire import LoadPlan, LoadResult, ObjectChange, RestorePlan
+from agent.records.wire import Backup
+
+_MAX_FILENAMES = 20
+"""The most names of files that are printed. --json has all."""
+_NO_BACKUPS = Message(
+    "There are no backups yet. The agent makes one a day. To make one now: {}", ctl("database", "backup")
+)
+
+
+def backups_for_pipe(backups: Sequence[Backup]) -> Iterator[Block]:
+    """Render the backups with paths and times."""
+    rows = [(backup.path, format_bytes(backup.bytes), backup.made, backup.kept_until) for backup in backups]
+    yield Table(("file", "size", "made", "kept until"), rows)
+    if not backups:
+        yield _NO_BACKUPS
+
+
+def backups_for_terminal(backups: Sequence[Backup]) -> Iterator[Block]:
+    """Render the backups with names and ages, and their directory below."""
+    rows = [(backup.name, format_bytes(backup.bytes), age(backup.made), age(backup.kept_until)) for backup in backups]
+    yield Table(("backup", "size", "age", "expires"), rows)
+    for directory in sorted({os.path.dirname(backup.path) for backup in backups} - {""}):
+        yield f"They are in {directory}"
+    if not backups:
+        yield _NO_BACKUPS
+
+
+def backup_made(backup: Backup) -> Iterator[Block]:
+    """Render only the path, so that a script can capture it."""
+    yield Verbatim(backup.path)
+
+
+def removal_plan(backup: Backup) -> Iterator[Block]:
+    """Render the backup that would be removed."""
+    yield f"Removes the backup of {backup.made}, {format_bytes(backup.bytes)}, permanently."
+
+
+def backup_removed(backup: Backup) -> Iterator[Block]:
+    """Render the backup that was removed."""
+    yield f"Removed {backup.name}, {format_bytes(backup.bytes)}."
+
+
+def restore_plan(plan: RestorePlan) -> Iterator[Block]:
+    """Render the objects that a restore would change."""
+    yield _change_table(plan.steps)
+    if plan.unreadable:
+        yield f"These are the objects of the backup. The current ones are unknown: {plan.unreadable}"
+    else:
+        yield f"{_count_changes(plan.steps, 'add', 'change', 'remove')}, {plan.same} the same."
+
+
+def restore_proposal(proposal: RestoreProposal) -> Iterator[Block]:
+    """Render the plan of a restore, and its consequences."""
+    if proposal.plan:
+        yield from restore_plan(proposal.plan)
+    size = format_bytes(proposal.source.size)
+    yield f"The backup {proposal.source.name}, {size}, replaces all images, boot configurations and repositories."
+    yield "Later changes are lost. The heads of the cluster stay."
+    yield "The current database is kept until the next restore."
+
+
+def restored(done: Restoration) -> Iterator[Block]:
+    """Render where the former database is, and which files it still protects."""
+    result = done.result
+    yield f"Restored {done.file}; the former database is kept as {result.replaced}."
+    if result.everything:
+        until = moment(result.until, "until ")
+        yield Message("The former database could not be read: no file counts as unused {}.", until)
+    elif result.names:
+        until = moment(result.until, "until ")
+        names = join_some(result.names, _MAX_FILENAMES, total=result.total)
+        yield Message("Only the former database refers to {}. These files count as referenced {}.", names, until)
+
+
+def records_saved(saved: SavedFile) -> Iterator[Block]:
+    """Render the file, and how many records it has."""
+    yield f"Saved to {saved.file}, {format_bytes(saved.bytes)}: {_format_amounts(saved.records)}."
+
+
+def load_plan(plan: LoadPlan) -> Iterator[Block]:
+    """Render the objects that a load would change."""
+    yield _change_table(plan.steps)
+    for warning in plan.warnings:
+        yield f"Warning: {warning}"
+    if plan.ignored:
+        yield f"Skipped, because only objects are loaded: {_format_amounts(plan.ignored)}."
+    yield f"{_count_changes(plan.steps, 'add', 'change')}, {plan.same} the same, {plan.kept} only here and kept."
+    if not plan.steps:
+        yield "Nothing to do."
+
+
+def records_loaded(done: LoadResult) -> Iterator[Block]:
+    """Render how many records were written."""
+    yield f"Loaded {format_count(done.written, 'record')}{mention_backup(done.backup)}."
+
+
+def mention_backup(backup: Backup | None) -> str:
+    """Return the clause that names the backup from before a change. Empty if there is none."""
+    if backup is None:
+        return ""
+    return f"; the backup is {backup.name}"
+
+
+def _change_table(steps: Sequence[ObjectChange]) -> Table:
+    rows = [(step.action, step.kind, step.name or step.uid, ", ".join(step.fields) or None) for step in steps]
+    return Table(("action", "kind", "name", Prose("fields")), rows)
+
+
+def _count_changes(steps: Sequence[ObjectChange], *actions: str) -> str:
+    counts = Counter[str](step.action for step in steps)
+    return ", ".join(f"{counts[action]} to {action}" for action in actions)
+
+
+def _format_amounts(amounts: Mapping[str, int]) -> str:
+    return ", ".join(format_count(amount, kind) for kind, amount in amounts.items())
