@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import re
-from argparse import ArgumentParser, Namespace
+from argparse import ArgumentParser
+from collections.abc import Iterator
 
 from agent.base.advice import Message, ctl
 from agent.base.forms import normalize_url
 from agent.base.options import SECRET_METAVAR
-from agent.cluster.wire import ABORT_JOIN, JOIN, JOIN_PROGRESS, JoinBody
+from agent.cluster.wire import ABORT_JOIN, JOIN, JOIN_PROGRESS, JoinBody, JoinResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
 from agent.ctl.client.progress import show_progress
 from agent.ctl.client.restart_wait import wait_for_restart
-from agent.ctl.commands.shared.command_result import CommandResult
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.membership import JOIN_TIMEOUT
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.blocks import Block
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.output import eprint
+from agent.ctl.display.result import Result
 
 _DEFAULT_PORT = 52390
 
@@ -37,40 +40,55 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--abort", action="store_true", help="abort a pending join")
 
 
-def join(arguments: Namespace) -> CommandResult:
+def join(arguments: Arguments) -> Result[JoinResult] | Result[bool]:
     """Join a cluster, or end a join that has no answer."""
     agent = arguments.agent
     if arguments.abort:
-        ended = request(agent, ABORT_JOIN, doing="end the join").data
-        line = "Aborted. This head is unchanged." if ended else "There is no join to abort."
-        return CommandResult(ended, lines=[line], changed=bool(ended))
-    token = arguments.token or agent.token
-    if not (arguments.url and arguments.ca_sha256 and token):
-        reason = Message(
-            "run the whole command that `{}` prints on a head of the cluster",
-            ctl("token", "--join", on="other", root=True),
-        )
-        raise CliError(Message("cannot join: {}", reason), ExitStatus.USAGE)
-    if arguments.token:
-        eprint("Every user of this head can see the token in the process list. Next time, use --token-file.")
-    body = JoinBody(_complete_url(arguments.url), token, arguments.ca_sha256, arguments.force, arguments.witness)
+        was_pending = request(agent, ABORT_JOIN, doing="end the join").data
+        return Result(was_pending, _render_aborted, json=was_pending, changed=was_pending)
+    body = _read_invitation(arguments)
     run = get_cluster_info(agent, "join").run
     with show_progress(agent, JOIN_PROGRESS, "join"):
         reply = request(agent, JOIN, body, doing="join", timeout=JOIN_TIMEOUT)
-    data = reply.data
-    if data.already:
-        return CommandResult(
-            reply.raw_data, lines=[f"This head already is a member of the cluster {data.cluster}."], changed=False
-        )
-    wait_for_restart(agent, run, "join")
-    if data.backup:
-        eprint(f"The records that this head had before are in the backup {data.backup.name}.")
-    return CommandResult(
-        reply.raw_data, lines=[f"This head is a member of the cluster {data.cluster} now."], changed=True
-    )
+    joined = reply.data
+    if not joined.already:
+        wait_for_restart(agent, run, "join")
+        if joined.backup:
+            eprint(f"The records that this head had before are in the backup {joined.backup.name}.")
+    return Result(joined, _render_joined, json=reply.raw_data, changed=not joined.already)
 
 
-def _complete_url(text: str) -> str:
+def _read_invitation(arguments: Arguments) -> JoinBody:
+    """Return the request for the options that `token --join` has printed. Raises CliError if one is missing."""
+    token = arguments.token or arguments.agent.token
+    if not (arguments.url and arguments.ca_sha256 and token):
+        invite = ctl("token", "--join", on="other", root=True)
+        reason = Message("run the whole command that `{}` prints on a head of the cluster", invite)
+        raise CliError(Message("cannot join: {}", reason), ExitStatus.USAGE)
+    if arguments.token:
+        eprint("Every user of this head can see the token in the process list. Next time, use --token-file.")
+    return JoinBody(_complete_url(arguments.url), token, arguments.ca_sha256, arguments.force, arguments.witness)
+
+
+def _complete_url(url: str) -> str:
     """Add https:// and the port if they are missing."""
-    url = normalize_url(text if "://" in text else f"https://{text}")
-    return url if re.search(r":\d+$", url) else f"{url}:{_DEFAULT_PORT}"
+    if "://" not in url:
+        url = f"https://{url}"
+    url = normalize_url(url)
+    if re.search(r":\d+$", url):
+        return url
+    return f"{url}:{_DEFAULT_PORT}"
+
+
+def _render_joined(joined: JoinResult) -> Iterator[Block]:
+    if joined.already:
+        yield f"This head already is a member of the cluster {joined.cluster}."
+    else:
+        yield f"This head is a member of the cluster {joined.cluster} now."
+
+
+def _render_aborted(was_pending: bool) -> Iterator[Block]:  # noqa: FBT001  # A view gets its value by position.
+    if was_pending:
+        yield "Aborted. This head is unchanged."
+    else:
+        yield "There is no join to abort."
