@@ -2,23 +2,43 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace
+from argparse import ArgumentParser
+from collections.abc import Iterator, Mapping
+
+from msgspec import Struct
 
 from agent.base.advice import Message, head
-from agent.cluster.wire import LEAVE
+from agent.cluster.wire import LEAVE, LeaveResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
-from agent.ctl.client.head_lookup import Roster
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.head_lookup import request_roster
 from agent.ctl.client.restart_wait import wait_for_restart
-from agent.ctl.commands.shared.command_result import CommandResult, confirm
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.membership import JOIN_TIMEOUT
+from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.shared.recovery import describe_source
 from agent.ctl.commands.shared.sole_files import KEEP_ITS_DISK, describe_sole_files, read_sole_files, request_sole_files
-from agent.ctl.display.blocks import Line
+from agent.ctl.display.blocks import Block
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import format_count
-from agent.heads.wire import LIST_HEADS
+from agent.ctl.display.result import Result
+from agent.heads.sole_files import SoleFiles
+
+
+class LeavePlan(Struct, frozen=True):
+    """The head that would leave. `uid` is None for this head, and `cluster_size` if it is unknown."""
+
+    uid: str | None
+    cluster_size: int | None
+    sole_files: Mapping[str, SoleFiles]
+
+
+class Departure(Struct, frozen=True):
+    """What `leave` has done, and the files that the cluster has lost with the head."""
+
+    result: LeaveResult
+    sole_files: Mapping[str, SoleFiles]
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -26,37 +46,50 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, leave, scope="one head")
 
 
-def leave(arguments: Namespace) -> CommandResult:
+def leave(arguments: Arguments) -> Result[Departure]:
     """Take a head out of its cluster."""
     agent = arguments.agent
-    if (heads := _count_heads(arguments)) != 1:  # The agent refuses if this head is alone.
-        cluster = f"its cluster of {heads}" if heads else "its cluster"
-        name = head(agent.head, "Head ") if agent.head else "This head"
-        line = Message("{} leaves {} and continues alone, with its own copy of the objects.", name, cluster)
-        files = describe_sole_files(request_sole_files(agent, "self").by_head)
-        confirm(arguments, "leave", CommandResult(None, lines=[line, *files]), word="leave")
+    cluster_size = _count_members(agent)
+    if cluster_size != 1:  # The agent refuses if this head is alone.
+        plan = LeavePlan(agent.head, cluster_size, request_sole_files(agent, "self").by_head)
+        arguments.display.confirm("leave", Result(plan, _render_plan, json=None), word="leave")
     run = get_cluster_info(agent, "leave").run
     reply = request(agent, LEAVE, doing="leave", timeout=JOIN_TIMEOUT)
     sole_files = read_sole_files(reply)
-    data = reply.raw_data | sole_files.as_json()
     if not agent.head:  # This head's agent cannot reach a head that has left.
         wait_for_restart(agent, run, "leave")
-    left = reply.data
-    lines: list[Line] = [f"{step.step}: {step.result}" for step in left.steps]
-    remaining = format_count(len(left.remaining), "other head")
-    lines.append(Message("{} has left {}, and continues alone.", head(left.left, "Head "), remaining))
-    if left.records and left.records.unread_data:
-        lines += describe_source(left.records)
-    lines += describe_sole_files(sole_files.by_head, KEEP_ITS_DISK)
-    return CommandResult(data, lines=lines, changed=True)
+    departure = Departure(reply.data, sole_files.by_head)
+    return Result(departure, _render_departure, json=reply.raw_data | sole_files.as_json(), changed=True)
 
 
-def _count_heads(arguments: Namespace) -> int | None:
+def _count_members(agent: AgentEndpoint) -> int | None:
     """Return the size of the cluster. None if the database is lost, or if the head was evicted: it may leave then."""
     try:
-        reply = request(arguments.agent.on(None), LIST_HEADS, doing="list the heads")
+        roster = request_roster(agent.on(None))
     except CliError as err:
         if err.exit_status is not ExitStatus.FAILED:
             raise
         return None
-    return None if reply.raw_meta.get("problem") else len(Roster(reply).members)
+    if roster.problem:
+        return None
+    return len(roster.members)
+
+
+def _render_plan(plan: LeavePlan) -> Iterator[Block]:
+    name = head(plan.uid, "Head ") if plan.uid else "This head"
+    cluster = "its cluster"
+    if plan.cluster_size:
+        cluster += f" of {plan.cluster_size}"
+    yield Message("{} leaves {} and continues alone, with its own copy of the objects.", name, cluster)
+    yield from describe_sole_files(plan.sole_files)
+
+
+def _render_departure(departure: Departure) -> Iterator[Block]:
+    result = departure.result
+    for step in result.steps:
+        yield f"{step.step}: {step.result}"
+    remaining = format_count(len(result.remaining), "other head")
+    yield Message("{} has left {}, and continues alone.", head(result.left, "Head "), remaining)
+    if result.records and result.records.unread_data:
+        yield from describe_source(result.records)
+    yield from describe_sole_files(departure.sole_files, KEEP_ITS_DISK)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -64,37 +64,45 @@ def describe_sole_files(by_head: Mapping[str, SoleFiles], advice: Text = "") -> 
     return [line for uid, sole in by_head.items() for line in _describe(head(uid), sole, advice)]
 
 
-def _describe(name: Part, sole: SoleFiles, advice: Text) -> list[Line]:
+def _describe(name: Part, sole: SoleFiles, advice: Text) -> Iterator[Line]:
     if not sole.total and not sole.possible_total:
-        unknown = Message(
-            "The agent cannot tell which files only {} has. To see why: {}", name, ctl("files", "missing")
-        )
-        return [] if sole.is_complete else [unknown]
-    lines: list[Line] = []
+        if not sole.is_complete:
+            yield Message(
+                "The agent cannot tell which files only {} has. To see why: {}", name, ctl("files", "missing")
+            )
+        return
     if not sole.answered:
-        known = "It has never reported its files to this head."
-        if sole.as_of:
-            age = max(0.0, time.time() - datetime.fromisoformat(sole.as_of).timestamp())
-            known = f"It last reported its files {format_duration(age)} ago."
-        lines.append(Message("{} could not be asked. {}", name, known))
+        yield Message("{} could not be asked. {}", name, _describe_last_report(sole))
     if sole.total:
         verb = "has" if sole.answered else "had"
-        lines.append(Message("Only {} {} {} that objects refer to:", name, verb, format_count(sole.total, "file")))
-        lines += _list(sole.files, sole.total)
+        yield Message("Only {} {} {} that objects refer to:", name, verb, format_count(sole.total, "file"))
+        yield from _list_files(sole.files, sole.total)
     if sole.possible_total:
-        lines.append(Message("{} may have the only copy of {}:", name, format_count(sole.possible_total, "file")))
-        lines += _list(sole.possible, sole.possible_total)
+        yield Message("{} may have the only copy of {}:", name, format_count(sole.possible_total, "file"))
+        yield from _list_files(sole.possible, sole.possible_total)
     if sole.unasked:
-        lines.append(
-            Message(
-                "These heads could not be asked, and may have copies: {}.", Message.join(", ", map(head, sole.unasked))
-            )
-        )
-    copy_first = _SYNC_FIRST if sole.can_sync else "Copy them to the other heads first."
-    return [*lines, advice or (copy_first if sole.answered else KEEP_ITS_DISK)]
+        unasked = Message.join(", ", map(head, sole.unasked))
+        yield Message("These heads could not be asked, and may have copies: {}.", unasked)
+    yield advice or _advise_saving(sole)
 
 
-def _list(filenames: Sequence[str], total: int) -> list[Line]:
-    more = total - _MAX_SHOWN
-    shown = [*filenames[:_MAX_SHOWN], *([f"and {more} more"] if more > 0 else [])]
-    return [Verbatim(f"  {text}") for text in shown]
+def _describe_last_report(sole: SoleFiles) -> str:
+    if not sole.as_of:
+        return "It has never reported its files to this head."
+    age = max(0.0, time.time() - datetime.fromisoformat(sole.as_of).timestamp())
+    return f"It last reported its files {format_duration(age)} ago."
+
+
+def _advise_saving(sole: SoleFiles) -> Text:
+    if not sole.answered:
+        return KEEP_ITS_DISK
+    if sole.can_sync:
+        return _SYNC_FIRST
+    return "Copy them to the other heads first."
+
+
+def _list_files(filenames: Sequence[str], total: int) -> Iterator[Line]:
+    for filename in filenames[:_MAX_SHOWN]:
+        yield Verbatim(f"  {filename}")
+    if total > _MAX_SHOWN:
+        yield Verbatim(f"  and {total - _MAX_SHOWN} more")
