@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.config import load
-from agent.ctl.commands.config import replace_file
+from agent.ctl.commands.config.generated_files import replace_file
 from agent.ctl.commands.setup.options import _edit_config
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.interaction import Display

@@ -23,7 +23,7 @@ from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys
 from agent.config.template import template
 from agent.ctl.client.voter_wait import wait_for_other_voters
-from agent.ctl.commands import config as config_command
+from agent.ctl.commands.config import generated_files, running_agent
 from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.commands.setup import platform_keys
 from agent.ctl.commands.shared.command_result import CommandResult, confirm
@@ -92,7 +92,7 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     path = Path(arguments.config)
     before = _read_config_text(path)
     draft = _parse_config(path, before, {HEAD_UID: uuid4().hex})  # A new head has no uid yet.
-    auto = config_command.find_values_in_use(arguments.agent, draft)
+    auto = running_agent.find_values_in_use(arguments.agent, draft)
     has_run = bool(saved_uid(draft.state.directory))
     if not has_run and (arguments.uid or not file_presence.exists(path)):
         auto.pop(HEAD_UID, None)  # The machine was reset, or is a clone.
@@ -104,11 +104,11 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     if IS_PIP:
         pip_setup.create_accounts()
     if not file_presence.exists(path) or text != before:
-        config_command.replace_file(path, text)
+        generated_files.replace_file(path, text)
         done.append(f"Wrote {path}")
     config = load_config(path, auto)
     warnings = [*_describe_kept(edited), *format_warnings(config)]
-    written = config_command.write_files(path, config, auto)
+    written = generated_files.write_files(path, config, auto)
     done += [f"Set [{section}] {key} = {value}: {reason}" for section, key, value, reason in chosen]
     done += written.done
     has_new_code = written.has_new_code
@@ -122,9 +122,9 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     if not system_files.is_booted():
         lines = done or ["Nothing to do. The agent starts when this system boots"]
         return CommandResult({"done": done, "findings": []}, lines=[*lines, *warnings], changed=bool(done))
-    if config_command.is_active(system_files.SERVICE_UNIT):
-        pending = config_command.find_pending(arguments.agent, written.units, has_new_code=has_new_code)
-        commands = list(filter(None, map(config_command.find_fix, pending)))
+    if running_agent.is_active(system_files.SERVICE_UNIT):
+        pending = running_agent.find_pending(arguments.agent, written.units, has_new_code=has_new_code)
+        commands = list(filter(None, map(running_agent.find_fix, pending)))
     else:
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
         commands = [system_files.restart_command(units)]

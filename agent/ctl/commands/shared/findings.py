@@ -2,16 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields
-from typing import Any
+from typing import Any, NamedTuple
 
 from agent.base.advice import Message, head, read_steps
+from agent.ctl.client.agent_info import get_doctor_report
+from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
 from agent.ctl.display.formats import format_count
 from agent.doctor.finding import Finding, FindingAction, Level
 
 _INDENT = " " * 9
+
+
+class AgentReport(NamedTuple):
+    """The findings of an agent, and who has made them. They are read without msgspec, for `doctor`."""
+
+    uid: str | None
+    version: str | None
+    findings: list[Finding]
+
+
+def request_report(agent: AgentEndpoint, doing: str) -> AgentReport:
+    """Ask the agent for its findings. Raises CliError."""
+    report = get_doctor_report(agent, doing)
+    return AgentReport(report.get("uid"), report.get("version"), read_findings(report))
 
 
 def read_findings(report: Mapping[str, Any]) -> list[Finding]:
@@ -31,30 +47,34 @@ def _read_finding(given: Mapping[str, Any]) -> Finding:
 
 def format_findings(findings: Iterable[Finding]) -> list[Line]:
     """Return a line for each finding, and below it a line with the next steps."""
-    lines: list[Line] = []
-    for finding in findings:
-        level = "ignored" if finding.ignored else finding.level
-        id_ = f" [{finding.id}]" if finding.id else ""
-        subject = Message.join(", ", map(head, finding.subject.split(", ")))  # What is not a head keeps its text.
-        lines.append(
-            Labelled(f"{level:<8} ", Message("{}, {}: {}{}", finding.check, subject, finding.description, id_))
-        )
-        lines += [Labelled(f"{_INDENT}| ", line) for line in finding.journal]
-        if finding.todo:
-            lines.append(Labelled(f"{_INDENT}-> ", finding.advice))
-        if finding.command and finding.command not in map(
-            str, Message.of(finding.description, finding.advice).commands
-        ):
-            lines.append(Variant(None, Verbatim(finding.command)))  # As from an agent that sends no steps.
-    return lines
+    return [line for finding in findings for line in _format_finding(finding)]
+
+
+def _format_finding(finding: Finding) -> Iterator[Line]:
+    level = "ignored" if finding.ignored else finding.level
+    id_ = f" [{finding.id}]" if finding.id else ""
+    subject = Message.join(", ", map(head, finding.subject.split(", ")))  # What is not a head keeps its text.
+    yield Labelled(f"{level:<8} ", Message("{}, {}: {}{}", finding.check, subject, finding.description, id_))
+    for line in finding.journal:
+        yield Labelled(f"{_INDENT}| ", line)
+    if finding.todo:
+        yield Labelled(f"{_INDENT}-> ", finding.advice)
+    shown_commands = Message.of(finding.description, finding.advice).commands
+    if finding.command and finding.command not in map(str, shown_commands):
+        yield Variant(None, Verbatim(finding.command))  # As from an agent that sends no steps.
 
 
 def summarize(findings: Sequence[Finding]) -> str:
     """Count the checks, and the problems among them."""
     levels = [finding.level for finding in findings if not finding.ignored]
-    failed, warnings, ignored = levels.count(Level.FAILED), levels.count(Level.WARNING), len(findings) - len(levels)
+    failed = levels.count(Level.FAILED)
+    warnings = levels.count(Level.WARNING)
+    ignored = len(findings) - len(levels)
     parts = [format_count(len(findings), "check")]
-    parts.append(f"{failed} failed, {format_count(warnings, 'warning')}" if failed or warnings else "all well")
+    if failed or warnings:
+        parts.append(f"{failed} failed, {format_count(warnings, 'warning')}")
+    else:
+        parts.append("all well")
     if ignored:
         parts.append(f"{ignored} ignored")
     return f"{', '.join(parts)}."

@@ -1,0 +1,30 @@
+"""cw-headctl config apply."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.ctl.commands.config import views
+from agent.ctl.commands.config.generated_files import write_files
+from agent.ctl.commands.config.results import AppliedConfig
+from agent.ctl.commands.config.running_agent import find_fix, find_pending, find_values_in_use
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import degraded_if
+from agent.ctl.display.result import Result
+from agent.ctl.host import storage_directories
+from agent.ctl.host.applied_config import load_config
+
+
+def apply_config(arguments: Arguments) -> Result[AppliedConfig]:
+    """Write the files that depend on the configuration. Degraded if the agent cannot use a directory."""
+    path = Path(arguments.config)
+    # The first load finds the state directory, which has the values for the second.
+    auto = find_values_in_use(arguments.agent, load_config(path))
+    config = load_config(path, auto)
+    written = write_files(path, config, auto)
+    problems = storage_directories.find_problems(config)
+    pending = find_pending(arguments.agent, written.units, has_new_code=written.has_new_code)
+    fixes = [find_fix(finding) or finding.advice for finding in pending]
+    applied = AppliedConfig(config, written.done, [*fixes, *problems])
+    as_json = {"done": applied.done, "todo": list(map(str, applied.todo))}
+    return Result(applied, views.applied, json=as_json, exit_status=degraded_if(problems), changed=bool(applied.done))

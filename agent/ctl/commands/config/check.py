@@ -1,0 +1,42 @@
+"""cw-headctl config check."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.base.advice import Message, Text, ctl
+from agent.config import ConfigError, load
+from agent.ctl.commands.config import views
+from agent.ctl.commands.config.results import CheckedConfig
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import CliError, degraded_if
+from agent.ctl.display.result import Result
+from agent.ctl.host import storage_directories
+from agent.ctl.host.applied_config import describe_differences, load_config
+
+
+def check_config(arguments: Arguments) -> Result[CheckedConfig]:
+    """Check the configuration. Degraded if it is not applied."""
+    if arguments.dev_directory:
+        return _check_dev(arguments.config)
+    config = load_config(Path(arguments.config))
+    todo: list[Text] = [*describe_differences(config)]
+    if todo:
+        todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))
+    todo += storage_directories.find_problems(config)
+    check = CheckedConfig(arguments.config, config, todo)
+    return Result(check, views.checked, views.checked_for_terminal, json=_to_json(check), exit_status=degraded_if(todo))
+
+
+def _check_dev(path: str) -> Result[CheckedConfig]:
+    """Check the configuration of an agent with --dev. There are no files of root that depend on it."""
+    try:
+        config = load(Path(path), {})
+    except ConfigError as err:
+        raise CliError(str(err)) from None
+    check = CheckedConfig(path, config, todo=())
+    return Result(check, views.checked, json=_to_json(check))
+
+
+def _to_json(check: CheckedConfig) -> dict[str, object]:
+    return {"config": check.path, "uid": check.config.head.uid, "todo": list(map(str, check.todo))}
