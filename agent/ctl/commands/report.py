@@ -16,7 +16,7 @@ from agent.base.formatting import format_bytes
 from agent.ctl.client.agent_info import DOCTOR_TIMEOUT
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.commands.doctor import run_doctor
+from agent.ctl.commands.doctor import render_examination, run_doctor
 from agent.ctl.commands.shared.command_result import CommandResult
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.options import add_config_option
@@ -91,7 +91,7 @@ def _run_doctor(arguments: Namespace, agent: AgentEndpoint) -> str:
     arguments = copy.copy(arguments)
     arguments.agent = agent
     try:
-        lines = list(map(str, in_pipe(run_doctor(arguments).lines)))
+        lines = list(map(str, in_pipe(render_examination(run_doctor(arguments).value))))
     except CliError as err:
         lines = [str(err)]
     return support_data.redact_secrets("\n".join([*lines, ""]))

@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 from argparse import ArgumentParser, Namespace
+from dataclasses import asdict
 from pathlib import Path
 from uuid import uuid4
 
@@ -28,7 +29,7 @@ from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.commands.setup import platform_keys
 from agent.ctl.commands.shared.command_result import CommandResult, confirm
 from agent.ctl.commands.shared.declaration import set_command
-from agent.ctl.commands.shared.findings import format_findings, read_findings, summarize
+from agent.ctl.commands.shared.findings import format_findings, summarize
 from agent.ctl.commands.shared.options import add_config_option
 from agent.ctl.commands.shared.url_option import warn_of_url_list
 from agent.ctl.display.errors import CliError, ExitStatus, after_changes
@@ -134,13 +135,13 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
         if _run_command(*command.words):
             done.append(f"Ran {command}")
     checked = run_doctor(arguments)
-    findings = read_findings(checked.data)
+    findings = checked.value.findings
     problems = [finding for finding in findings if finding.level is not Level.OK]
     return CommandResult(
-        {"done": done, "findings": checked.data["findings"]},
+        {"done": done, "findings": list(map(asdict, findings))},
         lines=[*done, *warnings, *format_findings(problems), summarize(findings)],
         # The setup succeeded if the agent answers, even if the head has other problems.
-        exit_status=ExitStatus.OK if checked.data["answers"] else checked.exit_status,
+        exit_status=ExitStatus.OK if checked.value.has_answered else checked.exit_status,
         changed=bool(done),
     )
 
