@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import io
 import os
-from argparse import Namespace
 from pathlib import Path
 
 import pytest
 
 from agent.config import load
 from agent.ctl.commands.config.generated_files import replace_file
-from agent.ctl.commands.setup.options import _edit_config
+from agent.ctl.commands.setup.config_draft import _edit_config
+from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.interaction import Display
 from tests.support.ctl.running import ONE, TWO
@@ -21,7 +21,7 @@ def edit(directory: Path, *, yes: bool = False, **options: str) -> str:
     unset = dict.fromkeys(("uid", "store", "boot", "services", "platform_url"))
     text = f"[head]\nuid = {ONE}\n[state]\ndirectory = {directory}\n[services]\npatterns = httpd\n"
     return _edit_config(
-        Namespace(yes=yes, display=Display(assume_yes=yes), **unset | options), directory / "head-agent.ini", text, {}
+        Arguments(yes=yes, display=Display(assume_yes=yes), **unset | options), directory / "head-agent.ini", text, {}
     )[0]
 
 
@@ -74,7 +74,8 @@ def edit_beside(directory, base_ini, **options):
     (directory / "base.ini").write_text(base_ini)
     unset = dict.fromkeys(("yes", "uid", "store", "boot", "services", "platform_url"))
     path = directory / "head-agent.ini"
-    text, auto = _edit_config(Namespace(**unset | options), path, f"[head]\nbase_ini = {directory}/base.ini", {})
+    arguments = Arguments(display=Display(assume_yes=options.get("yes", False)), **unset | options)
+    text, auto = _edit_config(arguments, path, f"[head]\nbase_ini = {directory}/base.ini", {})
     return load(path, {}, text, auto)
 
 

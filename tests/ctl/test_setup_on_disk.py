@@ -34,7 +34,7 @@ from pathlib import Path
 import argcomplete.shell_integration, encodings.utf_8_sig  # The chroot has no modules for a late import.
 from agent.config import load
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.commands.setup import options as setup
+from agent.ctl.commands.setup import config_draft, install, options as setup
 from agent.ctl.display.interaction import Display
 from agent.ctl.host import pip_setup, storage_directories
 
@@ -51,15 +51,15 @@ def record_commands():
 
 def set_up_until_restart():
     record_commands()
-    unset = dict.fromkeys(setup._OPTION_KEYS)
+    unset = dict.fromkeys(config_draft.OPTION_KEYS)
     display = Display(assume_yes=True)
-    setup._set_up(Namespace(yes=True, display=display, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
+    install._set_up(Namespace(yes=True, display=display, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
 
 def create():
     storage_directories.create_directories(load(Path("{CONFIG}"), dict()))
 
 def remove(**options):
-    unset = dict.fromkeys(setup._OPTION_KEYS)
+    unset = dict.fromkeys(config_draft.OPTION_KEYS)
     display = Display(assume_yes=options.get("yes", False))
     setup.setup(Namespace(remove=True, display=display, config="{CONFIG}", **unset | options))
 

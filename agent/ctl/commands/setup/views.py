@@ -1,0 +1,45 @@
+"""The output of cw-headctl setup."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.ctl.commands.config.views import name_setting
+from agent.ctl.commands.setup.results import Setup, Uninstallation
+from agent.ctl.commands.shared.findings import format_findings, summarize
+from agent.ctl.display.blocks import Block, Line
+from agent.ctl.host.applied_config import format_warnings
+from agent.doctor.finding import Level
+
+
+def started(setup: Setup) -> Iterator[Block]:
+    """Render the changes, and the problems that the doctor has found."""
+    yield from setup.done
+    yield from _format_notes(setup)
+    yield from format_findings(finding for finding in setup.findings if finding.level is not Level.OK)
+    yield summarize(setup.findings)
+
+
+def prepared(setup: Setup) -> Iterator[Block]:
+    """Render the changes to a system that is not booted, such as an image."""
+    yield from setup.done
+    if not setup.done:
+        yield "Nothing to do. The agent starts when this system boots"
+    yield from _format_notes(setup)
+
+
+def not_installed(_: None) -> Iterator[Block]:
+    """Render a removal that has nothing to do."""
+    yield "Nothing to remove: the agent is not set up."
+
+
+def uninstalled(result: Uninstallation) -> Iterator[Block]:
+    """Render what was removed, and what stays."""
+    yield from result.done
+    yield f"Kept {', '.join(map(str, result.kept))}, the user and the groups"
+
+
+def _format_notes(setup: Setup) -> Iterator[Line]:
+    for setting in setup.kept:
+        yield f"Kept {name_setting(setting)} = {setting['value']} in {setting['origin']}"
+    yield from format_warnings(setup.config)
