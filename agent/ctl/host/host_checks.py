@@ -29,10 +29,7 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
     """Return the findings of all checks. `running_version` is None if no agent answers."""
     config, config_error, findings = _load_unless_hanging(config_path)
     if is_booted():
-        units = _show_units()
-        findings += (
-            _check_units(units, config_error, socket, config) if units else host_findings.systemctl_unavailable()
-        )
+        findings += _check_units(config_error, socket, config)
     else:
         detail = "this machine was not booted with systemd"
         findings.append(failed("systemd", THIS_HEAD, detail, "run the agent on a head", cause="systemd-away"))
@@ -66,9 +63,10 @@ def _show_units() -> dict[str, dict[str, str]]:
     )
 
 
-def _check_units(
-    units: host_findings.UnitProperties, config_error: Text | None, socket: str, config: Config | None
-) -> list[Finding]:
+def _check_units(config_error: Text | None, socket: str, config: Config | None) -> list[Finding]:
+    units = _show_units()
+    if not units:
+        return host_findings.systemctl_unavailable()
     is_active = units.get(SERVICE_UNIT, {}).get("ActiveState") == "active"
     errors = [] if is_active else _read_journal_errors(host_findings.failed_unit(units))
     findings = host_findings.check_service(units, config_error, errors)
@@ -102,7 +100,9 @@ def _load_config(path: str) -> tuple[Config | None, Text | None]:
         check_readable(Path(path), AGENT_USER)
         return config, None
     except ConfigError as err:
-        return None, None if err.is_denied and os.geteuid() != 0 else err.message
+        if err.is_denied and os.geteuid() != 0:
+            return None, None
+        return None, err.message
 
 
 def _pending_config_changes(path: str) -> list[Text]:
@@ -151,7 +151,9 @@ def ssh_key_problem(path: Path) -> str | None:
         return None if os.geteuid() else "permission denied"
     except OSError as err:
         return err.strerror
-    return None if b"PRIVATE KEY-----" in text else "it is not a private key"
+    if b"PRIVATE KEY-----" in text:
+        return None
+    return "it is not a private key"
 
 
 def _clock_is_synchronized() -> bool | None:

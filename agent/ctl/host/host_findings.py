@@ -24,6 +24,7 @@ PROPERTIES = (
     "UnitFileState",
     "NeedDaemonReload",
 )
+_START = systemctl("start", SOCKET_UNIT, SERVICE_UNIT)
 _RESTART = systemctl("restart", SERVICE_UNIT)
 _SETUP = ctl("setup", root=True)
 _EX_CONFIG = "78"
@@ -53,14 +54,17 @@ def systemctl_unavailable() -> list[Finding]:
 
 def hung_agent_hint(findings: Sequence[Finding]) -> Message | None:
     """Return the next step for an agent that does not answer. None if a finding about the machine has one."""
-    if any(one.check in ("agent", "socket", "systemd", "units") and one.level is not Level.OK for one in findings):
+    problems = {finding.check for finding in findings if finding.level is not Level.OK}
+    if problems & {"agent", "socket", "systemd", "units"}:
         return None
     return Message("systemd restarts a hung agent within a minute. To restart it now: `{}`", _RESTART)
 
 
 def failed_unit(units: UnitProperties) -> str:
     """Return the unit whose errors say why the agent does not run: the socket if it could not be opened."""
-    return SOCKET_UNIT if _cannot_listen(units) else SERVICE_UNIT
+    if _cannot_listen(units):
+        return SOCKET_UNIT
+    return SERVICE_UNIT
 
 
 def _cannot_listen(units: UnitProperties) -> bool:
@@ -71,45 +75,64 @@ def _cannot_listen(units: UnitProperties) -> bool:
 def check_service(units: UnitProperties, config_error: Text | None, errors: Sequence[str]) -> list[Finding]:
     """Check whether the agent runs. `errors` are the last errors in its journal."""
     unit = units.get(SERVICE_UNIT, {})
-    state, result, status = (unit.get(name) for name in ("ActiveState", "Result", "ExecMainStatus"))
-    last_error = f"; its last error: {errors[-1]}" if errors else ""
-    start = systemctl("start", SOCKET_UNIT, SERVICE_UNIT)
-    subject, fix = SERVICE_UNIT, None
-    todo = Message("`{}`, then `{}`", command("journalctl", "-u", SERVICE_UNIT, "-p", "warning", "-n", "50"), start)
-    if unit.get("LoadState") in (None, "not-found"):
-        cause, detail = "agent-missing", "the unit is not installed"
-        todo = Message("install the package clusterware-head-agent. If pip has installed it, run as root `{}`", _SETUP)
-    elif unit.get("LoadState") == "masked":
-        cause, detail = "agent-masked", "the unit is masked: nothing can start it"
-        todo = Message("`{}`, then `{}`", systemctl("unmask", SERVICE_UNIT), start)
-    elif state == "active":
+    if finding := _check_loaded(unit):
+        return [finding]
+    if unit.get("ActiveState") == "active":
         return [_check_enabled(unit)]
-    elif status == _EX_CONFIG and state != "activating":
-        wrong = "still wrong" if config_error else "correct now"
-        cause, detail = "agent-failed", f"it ended because of its configuration (status 78), which is {wrong}"
-        todo = Message("{}`{}`", "fix this, then " if config_error else "", _SETUP)
-    elif _cannot_listen(units):
-        subject, detail = SOCKET_UNIT, f"it cannot listen, so the agent is not started{last_error}"
-        cause = "socket-closed"
-        todo = Message(
-            "find the program that has an address of [api] listen: `{}`. Fix that, then run `{}`",
-            command("ss", "-ltnp", root=True),
-            start,
-        )
-    elif state in ("activating", "reloading", "refreshing", "deactivating"):
+    # While systemd starts the unit, the exit status may be that of an earlier run.
+    if unit.get("ExecMainStatus") == _EX_CONFIG and unit.get("ActiveState") != "activating":
+        return [_explain_config_exit(config_error)]
+    last_error = f"; its last error: {errors[-1]}" if errors else ""
+    if _cannot_listen(units):
+        return [_explain_closed_socket(last_error)]
+    return [_explain_inactive(unit, config_error, last_error)]
+
+
+def _check_loaded(unit: Mapping[str, str]) -> Finding | None:
+    if unit.get("LoadState") in (None, "not-found"):
+        todo = Message("install the package clusterware-head-agent. If pip has installed it, run as root `{}`", _SETUP)
+        return failed("agent", SERVICE_UNIT, "the unit is not installed", todo, cause="agent-missing")
+    if unit.get("LoadState") == "masked":
+        todo = Message("`{}`, then `{}`", systemctl("unmask", SERVICE_UNIT), _START)
+        return failed("agent", SERVICE_UNIT, "the unit is masked: nothing can start it", todo, cause="agent-masked")
+    return None
+
+
+def _explain_config_exit(config_error: Text | None) -> Finding:
+    state = "correct now"
+    first_step = ""
+    if config_error:
+        state = "still wrong"
+        first_step = "fix this, then "
+    detail = f"it ended because of its configuration (status 78), which is {state}"
+    return failed("agent", SERVICE_UNIT, detail, Message("{}`{}`", first_step, _SETUP), cause="agent-failed")
+
+
+def _explain_closed_socket(last_error: str) -> Finding:
+    detail = f"it cannot listen, so the agent is not started{last_error}"
+    find = command("ss", "-ltnp", root=True)
+    todo = Message("find the program that has an address of [api] listen: `{}`. Fix that, then run `{}`", find, _START)
+    return failed("agent", SOCKET_UNIT, detail, todo, cause="socket-closed")
+
+
+def _explain_inactive(unit: Mapping[str, str], config_error: Text | None, last_error: str) -> Finding:
+    state = unit.get("ActiveState")
+    todo = Message("`{}`, then `{}`", command("journalctl", "-u", SERVICE_UNIT, "-p", "warning", "-n", "50"), _START)
+    if state in ("activating", "reloading", "refreshing", "deactivating"):
         times = f", restarted {unit['NRestarts']} times" if unit.get("NRestarts", "0") != "0" else ""
-        cause, detail = "agent-not-ready", f"it is {state} ({unit.get('SubState')}{times}){last_error}"
-    elif state == "failed":
-        cause, detail = "agent-failed", f"it failed ({result}, status {status}){last_error}"
-    else:
-        cause, detail = "agent-stopped", f"it is not running ({state}){last_error}"
-        if config_error:
-            todo = Message("fix the configuration, then `{}`", _SETUP)
-        else:
-            is_disabled = unit.get("UnitFileState") == "disabled"
-            fix = systemctl("enable", "--now", SOCKET_UNIT, SERVICE_UNIT) if is_disabled else start
-            todo = Message("`{}`", fix)
-    return [failed("agent", subject, detail, todo, cause=cause, command=fix)]
+        detail = f"it is {state} ({unit.get('SubState')}{times}){last_error}"
+        return failed("agent", SERVICE_UNIT, detail, todo, cause="agent-not-ready")
+    if state == "failed":
+        detail = f"it failed ({unit.get('Result')}, status {unit.get('ExecMainStatus')}){last_error}"
+        return failed("agent", SERVICE_UNIT, detail, todo, cause="agent-failed")
+    detail = f"it is not running ({state}){last_error}"
+    if config_error:
+        todo = Message("fix the configuration, then `{}`", _SETUP)
+        return failed("agent", SERVICE_UNIT, detail, todo, cause="agent-stopped")
+    fix = _START
+    if unit.get("UnitFileState") == "disabled":
+        fix = systemctl("enable", "--now", SOCKET_UNIT, SERVICE_UNIT)
+    return failed("agent", SERVICE_UNIT, detail, Message("`{}`", fix), cause="agent-stopped", command=fix)
 
 
 def _check_enabled(unit: Mapping[str, str]) -> Finding:
@@ -160,11 +183,14 @@ def check_dependencies(units: UnitProperties, *, runs_etcd: bool) -> list[Findin
 
 def _check_polkit(polkit: Mapping[str, str]) -> Finding:
     if polkit.get("LoadState") in (None, "not-found"):
-        detail, fix = "it is not installed", None
+        detail = "it is not installed"
+        fix = None
     elif polkit.get("LoadState") == "masked":
-        detail, fix = "the unit is masked", systemctl("unmask", "polkit.service")
+        detail = "the unit is masked"
+        fix = systemctl("unmask", "polkit.service")
     elif polkit.get("ActiveState") == "failed":
-        detail, fix = f"it failed ({polkit.get('Result')})", systemctl("restart", "polkit.service")
+        detail = f"it failed ({polkit.get('Result')})"
+        fix = systemctl("restart", "polkit.service")
     else:
         return ok("polkit", "polkit.service", "installed")
     detail += ": the agent cannot start or stop services"
@@ -224,7 +250,8 @@ def check_pip_installation(prefix: str, setup: Command, *, is_current: bool, mis
 
 def missing_mount(mount: MissingMount) -> Finding:
     """Return the finding for a file system of the store or of the state that is not mounted."""
-    fix, detail = mount.command, "it is not mounted, so the agent cannot use its directory there"
+    fix = mount.command
+    detail = "it is not mounted, so the agent cannot use its directory there"
     todo = Message(
         "run `{}`. If that file system no longer exists, remove its line in /etc/fstab or its mount unit", fix
     )

@@ -67,7 +67,8 @@ def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callabl
 
 def _read_member_port(state: Path) -> str | None:
     """Return the client port of this head's etcd member, or None if it has none."""
-    found = re.search(r":(\d{1,5})$", str((_read_json(state / "etcd.yaml") or {}).get("listen-client-urls")))
+    settings = _read_json(state / "etcd.yaml") or {}
+    found = re.search(r":(\d{1,5})$", str(settings.get("listen-client-urls")))
     return found[1] if found else None
 
 
@@ -142,4 +143,6 @@ def _read_json(path: Path) -> dict[str, Any] | None:
             content = json.loads(os.read(file.fileno(), _MAX_JSON_BYTES))
     except (OSError, ValueError, RecursionError):
         return None
-    return content if isinstance(content, dict) else None
+    if isinstance(content, dict):
+        return content
+    return None

@@ -99,16 +99,12 @@ def change_problem(top: Path) -> Text | None:
     for path in (*reversed(top.parents), *_walk(top)):
         if not path.exists():
             continue
-        status, place = path.stat(), path.resolve()
+        status = path.stat()
         if status.st_uid != 0 or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-            tree = _tree_to_repair(path, top)
-            run = (
-                command("chown", "-R", "root:", tree, root=True).then(command("chmod", "-R", "go-w", tree))
-                if tree
-                else command("chown", "root", place, root=True).then(command("chmod", "go-w", place))
-            )
             todo = f"Install it where only root can write, such as {_SUGGESTED_ENVIRONMENT}"
-            other = "" if status.st_mode & stat.S_ISVTX else Message(". Or, if you trust what is there, run: {}", run)
+            other: Text = ""
+            if not status.st_mode & stat.S_ISVTX:  # A directory such as /tmp must stay open to all.
+                other = Message(". Or, if you trust what is there, run: {}", _restrict_command(path, top))
             return Message(
                 "other users can change {}, and so the code that root and the agent run. {}{}", path, todo, other
             )
@@ -120,20 +116,38 @@ def change_problem(top: Path) -> Text | None:
 def read_problem(top: Path) -> Text | None:
     """Return a problem if other users cannot read a file or a tree, as after an installation with umask 077."""
     for path in (*reversed(top.parents), *reversed(top.resolve().parents), *_walk(top)):
-        is_inside = path.is_relative_to(top)
-        needed = (stat.S_IROTH if is_inside else 0) | (stat.S_IXOTH if path.is_dir() else 0)
+        needed = 0
+        if path.is_relative_to(top):
+            needed |= stat.S_IROTH
+        if path.is_dir():
+            needed |= stat.S_IXOTH
         if "__pycache__" not in path.parts and path.exists() and path.stat().st_mode & needed != needed:
-            tree = _tree_to_repair(path, top)
-            run = command("chmod", *(("-R", "go+rX") if tree else ("go+x",)), tree or path, root=True)
-            return Message("the user {} cannot read {}. Run: {}", AGENT_USER, path, run)
+            return Message("the user {} cannot read {}. Run: {}", AGENT_USER, path, _open_command(path, top))
     return None
+
+
+def _restrict_command(path: Path, top: Path) -> Command:
+    """Return the command after which only root can change `path`."""
+    if tree := _tree_to_repair(path, top):
+        return command("chown", "-R", "root:", tree, root=True).then(command("chmod", "-R", "go-w", tree))
+    target = path.resolve()
+    return command("chown", "root", target, root=True).then(command("chmod", "go-w", target))
+
+
+def _open_command(path: Path, top: Path) -> Command:
+    """Return the command after which all users can read `path`, or enter it if it is above the installation."""
+    if tree := _tree_to_repair(path, top):
+        return command("chmod", "-R", "go+rX", tree, root=True)
+    return command("chmod", "go+x", path, root=True)
 
 
 def _tree_to_repair(path: Path, top: Path) -> Path | None:
     """Return the tree of which `path` is a part. None for a directory above, which has other things too."""
     if sys.prefix != sys.base_prefix and path.resolve().is_relative_to(Path(sys.prefix).resolve()):
         return Path(sys.prefix)
-    return top.resolve() if path.is_relative_to(top) else None
+    if path.is_relative_to(top):
+        return top.resolve()
+    return None
 
 
 def _walk(top: Path) -> Iterator[Path]:
@@ -168,7 +182,9 @@ def _source() -> str:
     with suppress(KeyError, TypeError, ValueError):
         found = json.loads(origin or "")
         vcs = found.get("vcs_info")
-        return f"{vcs['vcs']}+{found['url']}@{vcs['commit_id']}" if vcs else str(found["url"])
+        if vcs:
+            return f"{vcs['vcs']}+{found['url']}@{vcs['commit_id']}"
+        return str(found["url"])
     return f"{AGENT_UNIT}=={__version__}"
 
 

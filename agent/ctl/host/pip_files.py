@@ -74,7 +74,10 @@ def find_packaged_unit() -> Path | None:
 def _adapt_service(text: str, python: Path, package: Path) -> str:
     """Let the unit run this installation. The text changes with the code, so that `setup` knows when to restart."""
     # The colon turns off variables in the command. Python finds its environment by its first argument.
-    start = f"{quote_word(f':{python}' if '$' in str(python) else str(python))} -I -m agent"
+    program = str(python)
+    if "$" in program:
+        program = f":{program}"
+    start = f"{quote_word(program)} -I -m agent"
     unit = (
         f"[Unit]\n# Code: {_digest(package)}\n"
         "# Without this, systemd would try every second to start an installation that was removed.\n"

@@ -31,12 +31,15 @@ def create_accounts() -> None:
 
 def find_python() -> Path:
     """Return the Python for the units. A virtual environment has several names for it, and the units need one."""
-    return Path(sys.prefix, "bin/python") if sys.prefix != sys.base_prefix else Path(sys.executable).resolve()
+    if sys.prefix != sys.base_prefix:
+        return Path(sys.prefix, "bin/python")
+    return Path(sys.executable).resolve()
 
 
 def find_changes() -> dict[Path, str | None]:
     """Return the files that `install` would write, with their texts. None is for a file that it would remove."""
-    wanted, written = pip_files.render(find_python(), PACKAGE), pip_files.read_written()
+    wanted = pip_files.render(find_python(), PACKAGE)
+    written = pip_files.read_written()
     changes: dict[Path, str | None] = dict.fromkeys(written.keys() - wanted.keys())
     for path, text in wanted.items():
         # pip and pipx may have put their own programs there.

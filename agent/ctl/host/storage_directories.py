@@ -32,7 +32,8 @@ def create_directories(config: Config) -> list[str]:
     An existing store is changed only if it is empty, such as a disk that has just been mounted. Nothing is
     changed below the mount point of a file system that is not mounted.
     """
-    user, group = pwd.getpwnam(AGENT_USER), grp.getgrnam(AGENT_USER)
+    user = pwd.getpwnam(AGENT_USER)
+    group = grp.getgrnam(AGENT_USER)
     done = []
     root = config.files.root
     is_mounted = find_missing_mount(root) is None
@@ -44,7 +45,8 @@ def create_directories(config: Config) -> list[str]:
         os.chown(root, 0, group.gr_gid)
         root.chmod(_STORE_MODE)
         done.append(f"Gave {root}, which is empty, to root and the group {AGENT_USER}")
-    state, default = config.state.directory, StateConfig().directory
+    state = config.state.directory
+    default = StateConfig().directory
     if not os.path.lexists(state) and not find_missing_mount(state):
         if saved_uid(default) == config.head.uid:
             todo = Message("Stop the agent and its etcd, then run: {}", command("cp", "-a", default, state, root=True))
@@ -118,7 +120,8 @@ def _find_state_problems(config: Config) -> list[Text]:
                 run,
             )
         ]
-    state, user = config.state.directory, _user_uid(AGENT_USER)
+    state = config.state.directory
+    user = _user_uid(AGENT_USER)
     if mount := find_missing_mount(state):
         return [Message("the state directory cannot be used: {}", mount.problem)]
     if (uid := saved_uid(state)) not in ("", config.head.uid):
@@ -209,7 +212,9 @@ def is_root_controlled(directory: Path) -> bool:
 
     Raises OSError if it does not exist.
     """
-    place, parts, links = Path("/"), list(directory.parts[1:]), 0
+    place = Path("/")
+    parts = list(directory.parts[1:])
+    links = 0
     while True:
         status = place.lstat()
         if stat.S_ISLNK(status.st_mode):
@@ -217,8 +222,12 @@ def is_root_controlled(directory: Path) -> bool:
             if links > _MAX_SYMLINKS:
                 raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(directory))
             target = Path(os.readlink(place))
-            parts[:0] = target.parts[1:] if target.is_absolute() else target.parts
-            place = Path("/") if target.is_absolute() else place.parent
+            if target.is_absolute():
+                parts[:0] = target.parts[1:]
+                place = Path("/")
+            else:
+                parts[:0] = target.parts
+                place = place.parent
         elif status.st_uid != 0 or status.st_mode & (stat.S_IWOTH | stat.S_IWGRP):
             return False
         elif not parts:
