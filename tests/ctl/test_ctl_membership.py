@@ -211,3 +211,11 @@ def test_a_head_with_its_own_database_is_not_recovered_while_that_fails(tmp_path
     ) as agent:
         done = ctl(agent.socket, "database", "recover", "--yes")
     assert (done.returncode, "has its own database" in done.stderr) == (ExitStatus.FAILED, True)
+
+
+def test_a_join_names_its_backup_even_if_the_wait_for_the_restart_fails(tmp_path: Path) -> None:
+    joined = JoinResult("c", ONE, TWO, already=False, steps=[], backup=Backup("b.db", 1, "then", "/b.db"))
+    answers: Answers = {**token_answers(), "POST /head/join": ok(joined), "GET /heads": refused(403, "no")}
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "join", "head1", "--ca-sha256", "AB", "--token", "a.b.c")
+    assert (done.returncode, done.stderr.count("in the backup b.db")) == (ExitStatus.DENIED, 1)

@@ -52,9 +52,9 @@ def join(arguments: Arguments) -> Result[JoinResult] | Result[bool]:
         reply = request(agent, JOIN, body, doing="join", timeout=JOIN_TIMEOUT)
     joined = reply.data
     if not joined.already:
-        wait_for_restart(agent, run, "join")
-        if joined.backup:
+        if joined.backup:  # Before the wait: if that fails, the operator needs the backup most.
             eprint(f"The records that this head had before are in the backup {joined.backup.name}.")
+        wait_for_restart(agent, run, "join")
     return Result(joined, _render_joined, json=reply.raw_data, changed=not joined.already)
 
 
