@@ -41,7 +41,8 @@ def recover_database(arguments: Arguments) -> Result[RecoveryResult]:
 def _find_refusal(agent: AgentEndpoint, engine: str) -> Text | None:
     """Return why this head needs no recovery. The agent would say so only after the confirmation."""
     if engine != "etcd":
-        return "this head has its own database, which needs no quorum. If it is corrupt, use `database restore`"
+        reason = "this head has its own database, which needs no quorum"
+        return Message("{}. If it is corrupt, restore a backup. To list them: {}", reason, ctl("database", "backups"))
     if _has_quorum(agent):
         evict = ctl("heads", "evict", "--down")
         return Message("the database has its quorum. To remove the heads that are down: {}", evict)
