@@ -41,6 +41,8 @@ class KeptFile(Struct, frozen=True):
     """`reason` as data, if it has a command or a path."""
     failed: bool | UnsetType = UNSET
     """True if an error keeps the file. Absent if it is needed, young or protected."""
+    gone: bool | UnsetType = UNSET
+    """True for a file of a `plan` that is no longer in the store, as after another removal."""
 
     @classmethod
     def of(cls, filename: str, reason: Text, size: int | None = None, *, failed: bool = False) -> KeptFile:
@@ -238,6 +240,8 @@ class RemovalMeta(UnusedMeta):
     overruled: NotRequired[list[OverruledReference]]
     """With `overrule`: the guesses that may mean these files. At most 1000, in which different words come first."""
     overruled_total: NotRequired[int]
+    gone_total: NotRequired[int]
+    """How many of `kept_total` are `gone`, if any are."""
     max_plan_bytes: NotRequired[int]
     """The largest body in which this answer can be sent back as a `plan`."""
 

@@ -73,6 +73,8 @@ class RemovalResult:
         if self.search.overruled.total:
             meta["overruled"] = list(self.search.overruled.listed)
             meta["overruled_total"] = self.search.overruled.total
+        if gone := sum(1 for file in self.search.kept if file.gone):
+            meta["gone_total"] = gone
         return meta
 
 
@@ -347,12 +349,16 @@ def _restrict_to_named(search: SearchResult, filenames: Collection[str], modifie
         elif name in filenames:
             unused.append(file)
     others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
+    gone = search.select_absent(others & modified.keys())
     for name in sorted(others):
         reason: Text = "is not in the store, or is not a regular file"
         if name.startswith("/"):
             reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
         elif search.references.is_referenced(unescape_non_utf8(name)):
             reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
+        elif name in gone:
+            kept.append(KeptFile(name, str(reason), gone=True))
+            continue
         kept.append(KeptFile.of(name, reason))
     failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
     return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())

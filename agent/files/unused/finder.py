@@ -25,6 +25,7 @@ from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
+from agent.files.references.match.store_index import iter_parents
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, OverruledReferences, describe_guessed
@@ -78,6 +79,15 @@ class SearchResult:
         if failed:
             self.failed.append(FailedRemoval(file, reason))
 
+    def select_absent(self, filenames: set[str]) -> set[str]:
+        """Return the files that are not in the store. One below a directory that was not scanned may still be there."""
+        if not filenames:
+            return set()
+        scanned = chain.from_iterable(self.references.graph.index.files.values())
+        unlisted = filenames.difference(map(escape_non_utf8, scanned))
+        skipped = {directory.filename.rstrip("/") for directory in self.skipped}
+        return {name for name in unlisted if skipped.isdisjoint(iter_parents(name))}
+
     @property
     def meta(self) -> UnusedMeta:
         """The API's `meta` beside the list of unused files."""
@@ -89,7 +99,8 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
     links = search.references.graph.index.links
     targets = (file.filename for file in files if file.filename in links)
     dangling = [DanglingLink(escape_non_utf8(link), target) for target in targets for link in links[target]]
-    kept = sorted(kept, key=lambda file: not file.failed)  # The limit of the list must not hide a failure.
+    # The limit of the list must not hide a failure, and files that are gone must not hide one that stays.
+    kept = sorted(kept, key=lambda file: (not file.failed, bool(file.gone)))
     meta: UnusedMeta = {
         "files": len(files),
         "bytes": sum(file.size for file in files),
