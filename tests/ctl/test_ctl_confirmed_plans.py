@@ -14,6 +14,9 @@ from agent.heads.wire import KeptHead
 from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, heads_answer, trash
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, restarting, scripted
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 LIMIT = 1024
 FILE = {"filename": "x.iso", "kind": "other", "size": 1, "modified": "then", "reason": "unreferenced"}
@@ -63,6 +66,7 @@ def test_a_long_plan_is_sent_in_parts(tmp_path: Path, *, fails: bool) -> None:
     answers: Answers = {
         "DELETE /head/files/unused?dry_run=1": files(planned, max_plan_bytes=LIMIT),
         "POST /head/files/remove": remove,
+        "DELETE /head/files/unused": refused(409, "another removal is running", "busy"),
     }
     with scripted(tmp_path, answers) as agent:
         result = json.loads(ctl(agent.socket, "files", "rm", "--yes", "--json").stdout)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import pytest
@@ -12,20 +11,15 @@ from agent.ctl.client.restart_wait import wait_for_restart
 from agent.ctl.display.errors import CliError
 from tests.support.ctl.running import THREE_HEADS, heads_answer
 from tests.support.ctl.scripted_agent import Envelope, in_turn, ok, restarting, scripted
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 WELL = heads_answer(THREE_HEADS)
 REMOVED = heads_answer(THREE_HEADS, problem="this head was removed")
 NO_QUORUM = ok(THREE_HEADS, stale=9)
 MANY_POLLS = 50
 """They take longer than a head may say that it was removed, and not as long as a restart may take."""
-
-
-@pytest.fixture(autouse=True)
-def clock(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only a sleep advances the time, and it returns at once."""
-    sleeps: list[float] = []
-    monkeypatch.setattr(time, "sleep", sleeps.append)
-    monkeypatch.setattr(time, "monotonic", lambda: sum(sleeps))
 
 
 def count_polls(directory: Path, *heads: Envelope) -> int:

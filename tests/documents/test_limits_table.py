@@ -11,6 +11,7 @@ from agent.config import Config
 from agent.copies import jobs
 from agent.copies.fetch import fetcher, partial_files
 from agent.copies.holders import inventory
+from agent.ctl.client import cleanup_wait
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
@@ -148,6 +149,7 @@ LIMITS = {
     "files of systems and their software that a broad pattern of `keep` matches": MAX_KEPT_SYSTEM_FILES,
     "one search: memory of the agent, and processor time": (budget.MAX_MEMORY, budget.MAX_PROCESSOR_TIME),
     "files below `[files] unsearched` that a scan lists": MAX_UNSEARCHED_FILES,
+    "wait of `files rm` or `database clean` for another cleanup": cleanup_wait.MAX_WAIT,
     "kept files whose sizes `files unused` adds up": MAX_MEASURED,
 }
 """The numbers of each row, by its first cell."""

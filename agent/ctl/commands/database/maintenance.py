@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from agent.ctl.client.api import ApiResponse, request
+from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.progress import show_progress
 from agent.ctl.commands.database import maintenance_views as views
 from agent.ctl.commands.shared.options import Arguments
-from agent.ctl.display.errors import degraded_if
+from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result
 from agent.database.wire import (
     CHECK_DATABASE,
@@ -44,11 +47,41 @@ def clean_database(arguments: Arguments) -> Result[CleanPlan] | Result[CleanResu
     if arguments.dry_run:
         return shown
     arguments.display.confirm(_CLEAN, shown)
-    reply = _request_clean(CleanRequest(plan.plan), arguments.agent)
+    if arguments.yes:
+        reply = _clean_unattended(arguments.agent, plan)
+    else:
+        reply = _clean_confirmed(arguments.agent, plan)
     done = reply.data
     status = degraded_if(done.skipped or done.store_error)
     changed = bool(done.performed or done.backup)
     return Result(done, views.cleaned, json=reply.raw_data, exit_status=status, changed=changed)
+
+
+def _clean_unattended(agent: AgentEndpoint, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
+    """Perform the plan, or a new one if another cleanup has come in between."""
+    wait = CleanupWait(agent)
+    replan = partial(_request_clean, CleanRequest())  # Without a digest, the agent plans while it holds the lock.
+    try:
+        return wait.send(partial(_request_clean, CleanRequest(plan.plan)), retry=replan)
+    except CliError as err:
+        if err.code != "plan-changed":
+            raise
+    return wait.send(replan)
+
+
+def _clean_confirmed(agent: AgentEndpoint, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
+    """Perform the plan, or what other cleanups have left of it. Raises CliError if it has gained an action."""
+    wait = CleanupWait(agent)
+    while True:  # The plan shrinks in each round, so this ends.
+        try:
+            return wait.send(partial(_request_clean, CleanRequest(plan.plan)))
+        except CliError as err:
+            if err.code != "plan-changed":
+                raise
+            current = request(agent, PLAN_CLEAN, doing=_CLEAN).data
+            if not _identify_actions(current) < _identify_actions(plan):
+                raise
+            plan = current
 
 
 def _identify_actions(plan: CleanPlan) -> frozenset[tuple[str, str, str]]:

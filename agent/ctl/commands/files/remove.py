@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
+from typing import Any
 
 from agent.ctl.client.api import request
+from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.progress import show_progress
 from agent.ctl.commands.files import unused_views as views
 from agent.ctl.commands.files.filenames import resolve_filename
 from agent.ctl.commands.files.plan_requests import split_plan
 from agent.ctl.commands.files.results import Removal, RemovalPlan
-from agent.ctl.commands.files.search_answers import RemovalAnswer, RemovalReply, merge_parts, select_details
+from agent.ctl.commands.files.search_answers import (
+    RemovalAnswer,
+    RemovalReply,
+    merge_parts,
+    merge_replanned,
+    select_details,
+)
 from agent.ctl.commands.shared.confirmed_plan import accepts_plan, check_plan_not_grown
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus, after_changes, degraded_if
@@ -77,24 +86,36 @@ def _is_incomplete(removal: Removal, planned: Sequence[StoredFile]) -> bool:
 
 
 def _remove_confirmed(arguments: Arguments, shown: RemovalReply) -> RemovalAnswer:
-    """Remove the files that were shown. The answer also has the files that the plan keeps."""
+    """Remove the files that were shown, as soon as no other cleanup runs. The answer also has the kept files."""
     if not accepts_plan(shown):
         return RemovalAnswer.of(_remove_on_older_agent(arguments, shown))
-    doing = _describe_action(arguments)
-    endpoint = REMOVE_FILES.query(force=arguments.force, overrule=arguments.overrule)
+    replan = None
+    if arguments.yes and not arguments.filename:
+        # The agent makes the new plan while it holds the lock, so no further cleanup can come in between.
+        replan = partial(_request_removal, arguments)
+    wait = CleanupWait(arguments.agent)
     parts: list[RemovalReply] = []
-    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
-        for body in split_plan(shown, ("filename", "modified")):
-            with after_changes(any(part.raw_data for part in parts)):
-                parts.append(request(arguments.agent, endpoint, body, doing=doing))
+    for body in split_plan(shown, ("filename", "modified")):
+        with after_changes(any(part.raw_data for part in parts)):
+            parts.append(wait.send(partial(_send_part, arguments, body), retry=replan))
+        if replan and wait.has_waited:  # The new plan has replaced the remaining parts.
+            return merge_replanned(parts)
     return merge_parts(parts, shown)
+
+
+def _send_part(arguments: Arguments, body: Any, agent: AgentEndpoint) -> RemovalReply:
+    doing = _describe_action(arguments)
+    with show_progress(agent, SEARCH_PROGRESS, doing):
+        return request(agent, REMOVE_FILES.query(force=arguments.force, overrule=arguments.overrule), body, doing=doing)
 
 
 def _remove_on_older_agent(arguments: Arguments, shown: RemovalReply) -> RemovalReply:
     """Remove the files through an agent that takes no plan back."""
-    if not arguments.yes:
-        current = _request_removal(arguments, arguments.agent, dry_run=True)
-        check_plan_not_grown(_describe_action(arguments), shown.raw_data, current.raw_data, "filename")
+    if arguments.yes:
+        return CleanupWait(arguments.agent).send(partial(_request_removal, arguments))
+    # This does not wait: each attempt would need this check, and with it a search of the whole store.
+    current = _request_removal(arguments, arguments.agent, dry_run=True)
+    check_plan_not_grown(_describe_action(arguments), shown.raw_data, current.raw_data, "filename")
     return _request_removal(arguments, arguments.agent)
 
 

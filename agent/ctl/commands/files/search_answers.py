@@ -43,12 +43,20 @@ def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> Removal
     """Add up the answers to the parts of a plan. They stay undecoded meanwhile, so that --json keeps unknown fields."""
     # A part reports only its own files. The dry run knows why the others are kept.
     searches = [*parts, dry_run]
+    # Files that another cleanup has removed meanwhile are not kept, although the agent lists them there.
+    gone_total = _add_up(parts, "gone_total")
     kept = {
-        "kept": _concatenate(searches, "kept"),
-        "kept_total": _add_up(searches, "kept_total"),
+        "kept": [file for file in _concatenate(searches, "kept") if not file.get("gone")],
+        "kept_total": _add_up(searches, "kept_total") - gone_total,
+        "gone_total": gone_total,
         "kept_groups": _concatenate([dry_run], "kept_groups"),
     }
     return _merge_removed(parts, parts[0].raw_meta | kept)
+
+
+def merge_replanned(parts: Sequence[RemovalReply]) -> RemovalAnswer:
+    """Add up the removed files. The last answer is about the whole store, so it alone says which files are kept."""
+    return _merge_removed(parts, parts[-1].raw_meta)
 
 
 def _merge_removed(parts: Sequence[RemovalReply], raw_meta: dict[str, Any]) -> RemovalAnswer:
@@ -61,7 +69,7 @@ def _merge_removed(parts: Sequence[RemovalReply], raw_meta: dict[str, Any]) -> R
 
 
 def _add_up(replies: Sequence[RemovalReply], field: str) -> int:
-    return sum(reply.raw_meta[field] for reply in replies)
+    return sum(reply.raw_meta.get(field, 0) for reply in replies)
 
 
 def _concatenate(replies: Sequence[RemovalReply], field: str) -> list[Any]:

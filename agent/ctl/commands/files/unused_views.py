@@ -39,6 +39,8 @@ def removed(removal: Removal) -> Iterator[Block]:
     files = _largest_first(removal.files)
     for file in files:
         yield file_line(f"Removed {file.filename}, {format_bytes(file.size)}")
+    if gone := removal.meta.get("gone_total"):
+        yield f"Already gone: {format_count(gone, 'file')}."
     yield from format_kept(removal.meta, named=removal.are_named)
     yield from format_dangling(removal.meta, "now lead")
     if files:

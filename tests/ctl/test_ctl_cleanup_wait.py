@@ -1,0 +1,128 @@
+"""A cleanup waits for another one, as when all heads have the same timer."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from agent.ctl.client.cleanup_wait import CleanupWait
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.display.errors import CliError, ExitStatus
+from agent.database.wire import CleanAction, CleanPlan, CleanResult
+from agent.files.wire import StoredFile
+from tests.support.ctl.earlier_agents import without_plan
+from tests.support.ctl.running import ctl, files
+from tests.support.ctl.scripted_agent import Answers, Envelope, in_turn, ok, refused, scripted
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
+
+DRY_RUN = "DELETE /head/files/unused?dry_run=1"
+REMOVE_PLANNED = "POST /head/files/remove"
+REMOVE_ALL = "DELETE /head/files/unused"
+PLAN_CLEAN = "GET /database/clean"
+CLEAN = "POST /database/clean"
+BUSY = refused(409, "another head holds the lock", "busy")
+PLAN_CHANGED = refused(409, "the plan has changed", "plan-changed")
+NOTICE = "Waiting for"
+A, B, C = (StoredFile(name, "other", 1, "then", "unreferenced") for name in "abc")
+CLEANED = ok(CleanResult("", [], [], {}, [], [], None))
+
+
+def agree() -> str:
+    return "y"
+
+
+def clean_plan(targets: str) -> Envelope:
+    """A plan with an action for each letter. The letters are also its digest."""
+    return ok(CleanPlan(targets, [CleanAction("remove", "token", target, "expired") for target in targets], [], {}))
+
+
+def test_with_yes_the_agent_selects_the_files_again(tmp_path: Path) -> None:
+    answers: Answers = {
+        DRY_RUN: files([A, B], [{"filename": "c", "reason": "is young"}], max_plan_bytes=1),
+        REMOVE_PLANNED: in_turn(files([A]), BUSY),
+        REMOVE_ALL: in_turn(BUSY, files([C])),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "files", "rm", "--yes", "--json")
+    result = json.loads(done.stdout)
+    assert agent.routes == [DRY_RUN, REMOVE_PLANNED, REMOVE_PLANNED, REMOVE_ALL, REMOVE_ALL]
+    assert (done.returncode, done.stderr.count(NOTICE)) == (ExitStatus.OK, 1)
+    assert ([file["filename"] for file in result["removed"]], result["kept"]) == (["a", "c"], [])
+
+
+@pytest.mark.parametrize("words", ["files rm", "files rm a b --yes"])
+def test_only_confirmed_or_named_files_are_removed(tmp_path: Path, words: str) -> None:
+    plan = files([A, B], max_plan_bytes=1)
+    answers: Answers = {
+        DRY_RUN: plan,
+        f"{REMOVE_PLANNED}?dry_run=1": plan,
+        REMOVE_PLANNED: in_turn(BUSY, files([A]), BUSY, files([B])),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, *words.split(), operator=agree)
+    assert (done.returncode, done.stderr.count(NOTICE)) == (ExitStatus.OK, 1)
+    assert [request.body for request in agent.requests[1:]] == [
+        {"plan": [{"filename": name, "modified": "then"}]} for name in "aabb"
+    ]
+
+
+@pytest.mark.parametrize(("names", "status"), [([], ExitStatus.OK), (["b"], ExitStatus.DEGRADED)])
+def test_a_file_that_is_already_gone_does_not_count_as_kept(tmp_path: Path, names: list[str], status: int) -> None:
+    in_use = [{"filename": name, "reason": "is in use"} for name in names]
+    kept = [*in_use, {"filename": "a", "reason": "is not in the store", "gone": True}]
+    answer = files([], kept, kept_total=len(in_use) + 500, gone_total=500)
+    with scripted(tmp_path, {DRY_RUN: files([A, B]), REMOVE_PLANNED: answer}) as agent:
+        done = ctl(agent.socket, "files", "rm", operator=agree)
+    assert (done.returncode, done.stdout.count("Kept")) == (status, len(in_use))
+    assert "Already gone: 500 files." in done.stdout
+
+
+@pytest.mark.parametrize(("words", "status"), [("files rm --yes", ExitStatus.OK), ("files rm", ExitStatus.FAILED)])
+def test_an_agent_that_takes_no_plan_is_asked_again_only_with_yes(tmp_path: Path, words: str, status: int) -> None:
+    with scripted(tmp_path, {DRY_RUN: without_plan(files([A])), REMOVE_ALL: in_turn(BUSY, files([A, B]))}) as agent:
+        assert ctl(agent.socket, *words.split(), operator=agree).returncode == status
+
+
+@pytest.mark.parametrize("words", ["files rm", "database clean"])
+@pytest.mark.parametrize(("code", "notices"), [("busy", 1), ("lock-lost", 0)])
+def test_a_lasting_refusal_is_a_failure(tmp_path: Path, words: str, code: str, notices: int) -> None:
+    refusals = dict.fromkeys((REMOVE_PLANNED, REMOVE_ALL, CLEAN), refused(409, "it is busy", code))
+    with scripted(tmp_path, {DRY_RUN: files([A]), PLAN_CLEAN: clean_plan("a"), **refusals}) as agent:
+        done = ctl(agent.socket, *words.split(), "--yes", "--json")
+    assert (done.returncode, json.loads(done.stdout)["code"]) == (ExitStatus.FAILED, code)
+    assert done.stderr.count(NOTICE) == notices
+    assert set(agent.routes[1:]) <= refusals.keys()
+
+
+@pytest.mark.parametrize("refusals", [[BUSY], [PLAN_CHANGED], [PLAN_CHANGED, BUSY]])
+def test_with_yes_the_agent_plans_the_clean_again(tmp_path: Path, refusals: list[Envelope]) -> None:
+    with scripted(tmp_path, {PLAN_CLEAN: clean_plan("a"), CLEAN: in_turn(*refusals, CLEANED)}) as agent:
+        done = ctl(agent.socket, "database", "clean", "--yes")
+    assert done.returncode == ExitStatus.OK
+    assert [request.body["plan"] for request in agent.requests[1:]] == ["a", *[None] * len(refusals)]
+
+
+@pytest.mark.parametrize(("later", "is_sent"), [("b", True), ("", True), ("ab", False), ("c", False), ("abc", False)])
+def test_a_confirmed_clean_may_only_shrink(tmp_path: Path, later: str, *, is_sent: bool) -> None:
+    answers: Answers = {
+        PLAN_CLEAN: in_turn(clean_plan("ab"), clean_plan(later)),
+        CLEAN: in_turn(BUSY, PLAN_CHANGED, CLEANED),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "database", "clean", operator=agree)
+    sent = [request.body["plan"] for request in agent.requests if request.route == CLEAN]
+    expected = (ExitStatus.OK, ["ab", "ab", later]) if is_sent else (ExitStatus.FAILED, ["ab", "ab"])
+    assert (done.returncode, sent) == expected
+
+
+def test_the_other_heads_are_asked_afresh_after_a_wait() -> None:
+    def refuse(_agent: AgentEndpoint) -> str | None:
+        raise CliError("no", code="busy")
+
+    wait = CleanupWait(AgentEndpoint("/nonexistent", question="before"))
+    assert wait.send(lambda agent: agent.question) == "before"
+    assert wait.send(refuse, retry=lambda agent: agent.question) is None
