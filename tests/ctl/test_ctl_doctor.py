@@ -137,3 +137,11 @@ def test_the_status_of_the_first_release_is_shown(tmp_path: Path) -> None:
         shown = ctl(agent.socket, "status").stdout
     assert "last backup  2.0 KiB" in shown
     assert "1 of 2 up" in shown
+
+
+def test_doctor_points_to_dev_only_without_systemd_and_a_configuration(tmp_path):
+    config = tmp_path / "head-agent.ini"
+    without = ctl(tmp_path / "none.sock", "doctor", "--config", str(config)).stdout
+    assert ("--dev" in without) == (not Path("/run/systemd/system").is_dir())
+    config.write_text("")
+    assert "--dev" not in ctl(tmp_path / "none.sock", "doctor", "--config", str(config)).stdout

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from agent import __version__
 from agent.base.advice import Command, Message, Text
+from agent.base.dev_hint import suggest_dev
 from agent.base.installation import IS_PIP
 from agent.base.mounts import find_missing_mount
 from agent.config import Config, ConfigError, check_readable, load
@@ -32,7 +33,12 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
         findings += _check_units(config_error, socket, config)
     else:
         detail = "this machine was not booted with systemd"
-        findings.append(failed("systemd", THIS_HEAD, detail, "run the agent on a head", cause="systemd-away"))
+        dev_hint = suggest_dev(Path(config_path))
+        findings.append(
+            failed("systemd", THIS_HEAD, detail, dev_hint or "run the agent on a head", cause="systemd-away")
+        )
+        if dev_hint:  # The advice for a missing configuration, `setup`, starts no agent here.
+            config_error = None
     findings += host_findings.check_versions(running_version, __version__)
     if IS_PIP and pip_files.read_written():
         findings += _check_pip_installation()
