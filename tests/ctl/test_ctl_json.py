@@ -31,7 +31,7 @@ def returned_results(function):
     """Yield each Result(...) that a function returns, itself or through another function."""
     for node in ast.walk(ast.parse(inspect.getsource(function))):
         if isinstance(node, ast.Return) and isinstance(call := node.value, ast.Call) and hasattr(call.func, "id"):
-            if call.func.id in ("Result", "CommandResult"):
+            if call.func.id == "Result":
                 yield call
             elif inspect.isfunction(other := function.__globals__.get(call.func.id)):
                 yield from returned_results(other)

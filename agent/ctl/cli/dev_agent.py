@@ -7,7 +7,6 @@ from pathlib import Path
 
 from agent.base.advice import Message, ctl
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, SystemdAccess, for_user_units
-from agent.ctl.commands.shared.command_result import as_result
 from agent.ctl.commands.shared.declaration import CommandFunction
 from agent.ctl.commands.shared.options import DEFAULT_CONFIG, Arguments
 from agent.ctl.display.errors import CliError
@@ -42,4 +41,4 @@ def _run_on_user_units(run: CommandFunction, arguments: Arguments) -> AnyResult 
     result = run(arguments)
     if result is None:
         return None
-    return as_result(result).rendered(lambda message: message.map_commands(for_user_units))
+    return result.rendered(lambda message: message.map_commands(for_user_units))

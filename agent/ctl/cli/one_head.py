@@ -9,7 +9,6 @@ from agent.ctl.cli.remote_advice import direct_to_head
 from agent.ctl.cli.watch import WATCHABLE
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.version_skew import explain_unknown_format
-from agent.ctl.commands.shared.command_result import as_result
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.json_output import with_changed
@@ -32,7 +31,7 @@ def run_on_head(arguments: Arguments, agent: AgentEndpoint) -> AnyResult | None:
             if result is None:
                 return None
             # The views run here, so that their exceptions count for this head only.
-            rendered = as_result(result).rendered(display.rewrite)
+            rendered = result.rendered(display.rewrite)
     except CliError as err:
         if err.code == "systemd-away" and arguments.dev_directory:  # For its doctor, systemd is optional.
             raise CliError(err.reason, err.exit_status, err.http_status, err.code) from None

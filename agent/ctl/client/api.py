@@ -36,7 +36,7 @@ class ApiResponse(Generic[Data, Meta]):
         self, endpoint: Endpoint[Data, Any, Meta], envelope: dict[str, Any], response: http.client.HTTPResponse
     ) -> None:
         self._endpoint = endpoint
-        self.envelope = envelope
+        self._envelope = envelope
         self.raw_data: Any = envelope.get("data")
         self.raw_meta: dict[str, Any] = envelope.get("meta") or {}
         self.changed = bool(self.raw_meta.get("changed", True))
@@ -58,7 +58,7 @@ class ApiResponse(Generic[Data, Meta]):
     @property
     def raw_kept(self) -> Any:
         """The items that a removal or a restore has left as they were. Its answer has them beside the data."""
-        return self.envelope["kept"]
+        return self._envelope["kept"]
 
     def kept(self, kind: type[T]) -> list[T]:
         """Decode `raw_kept`. Raises ValueError if the answer has another form."""
@@ -66,7 +66,7 @@ class ApiResponse(Generic[Data, Meta]):
 
     def beside(self, field: str, kind: TypeForm[T]) -> T:
         """Decode another field that the answer has beside the data. Raises ValueError if it has another form."""
-        return decode(self.envelope[field], kind)
+        return decode(self._envelope[field], kind)
 
 
 def decode(value: Any, kind: TypeForm[T]) -> T:

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import Literal
 
 from agent.base.argparse_internals import Subparsers, get_parent_prog
 from agent.ctl.commands.shared.options import COMMON_OPTIONS, Arguments
 from agent.ctl.display.result import AnyResult
 
-if TYPE_CHECKING:
-    from agent.ctl.commands.shared.command_result import CommandResult
-
-CommandFunction: TypeAlias = "Callable[[Arguments], AnyResult | CommandResult | None]"
+CommandFunction = Callable[[Arguments], AnyResult | None]
 Scope = Literal["all heads", "one head", "this head"]
 
 _SYNONYMS = {
