@@ -48,6 +48,8 @@ class DatabaseMember(Struct, frozen=True):
     """It answers, but has not applied the committed writes."""
     unchecked: bool = False
     """It is connected to this head's member, but cannot be asked through its agent."""
+    no_leader: bool = False
+    """It can be asked, but knows no leader."""
 
 
 class MembersLine(Struct, frozen=True):

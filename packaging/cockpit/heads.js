@@ -32,7 +32,7 @@ function role(one) {
     if (one.unchecked)
         return "not checked";
     if (!one.answers)
-        return element("span", { class: "failed" }, "does not answer");
+        return element("span", { class: "failed" }, one.no_leader ? "no leader" : "does not answer");
     return one.leader ? "leader" : one.voter ? "voter" : "learner";
 }
 

@@ -82,6 +82,7 @@ async def test_each_recommended_command_works(tmp_path, state, way_out):
         assert advised - QUESTIONS == set(map(fill, ways_out)), printed
         assert not re.search("wait for the verdict|no answer from this head|restart the agent", printed), printed
         assert ("No head is down" in printed) == (state == "one head")
+        assert f"{own.uid} (no answer)" not in printed
         for line in advised & QUESTIONS:
             assert (await own.ctl(*line.split())).returncode in (0, 3), line
 

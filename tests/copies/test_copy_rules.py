@@ -362,7 +362,7 @@ async def test_a_job_that_ends_early_never_looks_complete():
     hanging = await asyncio.gather(*(runner.start(CopyJob(["hangs"], work)) for _ in range(jobs.MAX_RUNNING_JOBS)))
     with pytest.raises(Conflict):
         await runner.start(CopyJob([], work))
-    await runner.cancel(hanging[0].id)
+    assert runner.cancel(hanging[0].id)
     assert (await runner.status(hanging[0].id, 30)).reason == "it was cancelled"
     task.cancel()
     assert "stopping" in (await runner.status(hanging[1].id, 30)).reason

@@ -33,7 +33,7 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
         findings += _check_units(config_error, socket, config)
     else:
         detail = "this machine was not booted with systemd"
-        dev_hint = suggest_dev(Path(config_path))
+        dev_hint = None if running_version else suggest_dev(Path(config_path))
         findings.append(
             failed("systemd", THIS_HEAD, detail, dev_hint or "run the agent on a head", cause="systemd-away")
         )

@@ -76,6 +76,8 @@ def _format_voter(voter: DatabaseMember, name: str) -> str:
         return f"{name} (lags)"
     if voter.unchecked:
         return f"{name} (not checked)"
+    if voter.no_leader:
+        return f"{name} (no leader)"
     if not voter.answers:
         return f"{name} (no answer)"
     return name
