@@ -1,4 +1,4 @@
-"""The five laws of docs/explanation/unused-files.md, on generated sites.
+"""The five laws of the README.md beside this file, on generated sites.
 
 Every run tries the same few sites. With SITES=1000, each test tries so many new ones.
 """
