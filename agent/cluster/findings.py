@@ -157,6 +157,7 @@ async def _examine_members(
                 bool(member.healthy),
                 member.lags,
                 member.is_unchecked,
+                member.has_no_leader,
             )
             for member in members
         ),
