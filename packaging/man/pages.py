@@ -155,7 +155,10 @@ def argument(action: argparse.Action) -> Iterator[str]:
     value = f"\\fI{escaped(str(action.metavar or action.dest.upper()))}\\fR"
     names = ", ".join(f"\\fB{escaped(name)}\\fR" for name in action.option_strings)
     tag = f"{names} {value}" if names and action.nargs != 0 else names or value
-    text = str(action.help) + (f": {', '.join(action.choices)}" if action.choices else "")
+    text = str(action.help)
+    choices = ", ".join(action.choices or ())
+    if choices not in text:
+        text += f": {choices}"
     yield from item(tag, sentence(text))
 
 
