@@ -65,7 +65,7 @@ class Page:
 
     def _read_block(self, text: str) -> None:
         """In a block with prompts, the other lines are output."""
-        if text.startswith("["):
+        if text.startswith(("[", "#!")):
             self.files.append(text)
             return
         lines = re.findall(r"(?m)^(?:.*\\\n)*.+", text)

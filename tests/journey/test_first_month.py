@@ -35,7 +35,7 @@ pytestmark = [
 NEXT_VERSION = re.sub(r"\.(\d+)\.", lambda minor: f".{int(minor[1]) + 1}.", __version__)
 STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
-CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PATH=/usr/bin:/bin sh"
+CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PATH=/usr/bin:/bin sh 2>&1"
 """Runs the job of monitor.md as cron does. Its output would be the mail."""
 # On a slow machine, a state that she causes lasts long enough for its finding to be logged.
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head|Finding raised.*cause=(head|member)-down"
@@ -281,13 +281,17 @@ class Month:
         she = self.she
         one = self.one
         she.types("cw-headctl --all-heads status")
-        she.runs("mkdir -p /etc/cron.d", one)
-        for words in ("MAILTO", "0 * * * *"):
+        she.runs("mkdir -p /etc/cron.d /usr/local/sbin", one)
+        one.write("/usr/local/sbin/check-heads", page.file("#!/bin/sh"))
+        for words in ("chmod", "MAILTO", "0 * * * *"):
             she.types(words)
         assert one.run("sh", "-c", CRON_JOB).stdout == ""
         self.two.systemctl("stop", "dnsmasq")
         assert "dnsmasq" in one.run("sh", "-c", CRON_JOB).stdout
+        she.runs("cw-headctl heads maintenance head2 --for 1h", one)
+        assert one.run("sh", "-c", CRON_JOB).stdout == ""
         self.two.systemctl("start", "dnsmasq")
+        she.runs("cw-headctl heads maintenance head2 --end", one)
         for words in ("cw-headctl token", "cw-headctl ca"):
             she.types(words)
         she.runs(f"useradd prometheus; mkdir /etc/prometheus; cp {SHARE}/prometheus/alerts.yml .", one)
