@@ -86,7 +86,7 @@ def commands(pieces: Iterator[Said], program: str) -> Iterator[tuple[Said, list[
     """Yield the command lines of a program as words: `sudo X a b | grep c` gives ["X", "a", "b"]."""
     for said in pieces:
         text = _PROMPT.sub("", said.text)
-        for part in re.split(r"\s(?:\|\|?|&&|>>?|2>|<)(?:\s|$)|\$\(|;\s", text):
+        for part in re.split(r"\s(?:\|\|?|&&|>>?|2>|2>&1\)?|<)(?:\s|$)|\$\(|;\s", text):
             part = re.sub(r"^(?:sudo|exec|time|then|do)\s+|^[A-Z_]+=\S+\s+|^[a-z]+=\$\(", "", part.strip())
             if re.match(rf"{re.escape(program)}(\s|$)", part):
                 yield said, words(part)
