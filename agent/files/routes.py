@@ -153,7 +153,7 @@ async def list_trash(request: RequestContext, files: FileService) -> Result:
 async def restore_files(
     request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
 ) -> Result[list[TrashEntry]]:
-    """Restore files from the trash: all named files, or none. Never replaces another file."""
+    """Restore files from the trash. If one is not there, or its name is taken, none is restored."""
     body = await request.body_as(RESTORE_FILES.body)
     request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, body.filenames)
     restored, kept = await files.trash.restore(filenames, body.slot)

@@ -235,6 +235,14 @@ class FakeSystemd:
             raise Refusal("org.freedesktop.DBus.Error.FileNotFound", "No such file or directory")
         return "s", [file.state]
 
+    def _call_ListJobs(self, _: str) -> tuple[str, list[Any]]:
+        jobs = [
+            [unit.job, name, unit.job_method.removesuffix("Unit").lower(), "running", f"{ROOT}/job/{unit.job}", "/"]
+            for name, unit in self._units.items()
+            if unit.job
+        ]
+        return "a(usssoo)", [jobs]
+
     def _call_GetJob(self, _: str, number: int) -> tuple[str, list[Any]]:
         if number not in self._jobs:
             raise Refusal("NoSuchJob", f"Job {number} does not exist.")

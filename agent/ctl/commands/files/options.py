@@ -40,7 +40,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def _add_removal(commands: Subparsers) -> None:
-    summary = "Move unused files to the trash: all, or only those named; status 3 if some were kept"
+    summary = "Move unused files to the trash: all, or only those named; status 3 if a named or planned one stays"
     removal = add_command(commands, "rm", remove_files, summary, changes=True)
     removal.add_argument("filename", metavar="FILE", nargs="*", help="a name as `cw-headctl files unused` lists it")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
@@ -69,7 +69,7 @@ def _add_copy_commands(commands: Subparsers) -> None:
 def _add_trash_commands(commands: Subparsers) -> None:
     add_command(commands, "trash", list_trash, "List the removed files that can be restored")
 
-    summary = "Restore removed files; status 3 if some were not restored"
+    summary = "Restore removed files; status 3 if an error keeps some in the trash"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
     restoration.add_argument(
         "filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it, or a directory"

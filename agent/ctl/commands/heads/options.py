@@ -15,8 +15,15 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the subcommands. `cw-headctl heads` alone lists the heads."""
     set_command(parser, list_heads)
     commands = add_subcommands(parser, required=False)
-    add_command(commands, "ls", list_heads, "List the heads, the worst state first; status 3 if one is not up")
-    show = add_command(commands, "show", show_head, "Show all fields of a head; status 3 if it is not up")
+    add_command(
+        commands,
+        "ls",
+        list_heads,
+        "List the heads, the worst state first; status 3 unless all are up or in maintenance",
+    )
+    show = add_command(
+        commands, "show", show_head, "Show all fields of a head; status 3 unless it is up or in maintenance"
+    )
     show.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
     add_command(commands, "down", list_down, "List the heads that are down or unknown; status 3 if there are any")
 
@@ -27,7 +34,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         "--wait", metavar="SECONDS", type=parse_seconds, default=0.0, help="poll until it is safe, with this timeout"
     )
 
-    summary = "Put a head into maintenance: no alerts, no removal, no restarts of services"
+    summary = "Put a head into maintenance: no alerts about its downtime, no removal, no restarts of services"
     maintenance = add_command(commands, "maintenance", set_maintenance, summary, scope="one head")
     maintenance.add_argument("uid", metavar="HEAD", help="self for this head")
     duration = maintenance.add_mutually_exclusive_group(required=True)
