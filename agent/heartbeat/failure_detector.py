@@ -18,7 +18,7 @@ from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
 from agent.heartbeat.state_rules import RESTART_TIMEOUT, ObserverState, is_silent, next_state
 from agent.log.setup import run_outside_request
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, maintenance_end, quorum_state
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 
 log = structlog.get_logger()
 
@@ -194,12 +194,15 @@ class FailureDetector:
             return False
         return self._clock.monotonic() - peer.answers_since >= self._live.config.heartbeat.timeout
 
-    def is_in_maintenance(self, uid: str) -> bool:
-        """Return whether a head is in maintenance. It may be this one."""
+    def find_head(self, uid: str) -> Head | None:
+        """Return the last known record of a head. It may be this one."""
         if self._members is None:
             self._update_peers()
-        head = self._members.heads.get(uid) if self._members else None
-        return maintenance_end(head, self._clock.now()) is not None
+        return self._members.heads.get(uid) if self._members else None
+
+    def is_in_maintenance(self, uid: str) -> bool:
+        """Return whether a head is in maintenance."""
+        return maintenance_end(self.find_head(uid), self._clock.now()) is not None
 
     def is_absence_planned(self, uid: str) -> bool:
         """Return whether a head is in maintenance, or announced its stop and still has time to return."""

@@ -29,7 +29,7 @@ class _SavedLosses(Struct):
     is_running: bool = False
     """The agent has started, and has not announced its stop."""
     times: dict[str, list[Timestamp]] = {}
-    """By uid. They are times of the wall clock, because they must outlast a reboot."""
+    """By membership. They are times of the wall clock, because they must outlast a reboot."""
 
 
 class LossHistory:
@@ -69,7 +69,11 @@ class LossHistory:
     def count_recent(self) -> dict[str, int]:
         """Return the losses within WINDOW, by uid. Heads in maintenance are left out."""
         uids = (self._detector.self_uid, *self._detector.peers)
-        return {uid: len(self._list_recent(uid)) for uid in uids if not self._detector.is_in_maintenance(uid)}
+        return {
+            uid: len(self._list_recent(self._membership_of(uid)))
+            for uid in uids
+            if not self._detector.is_in_maintenance(uid)
+        }
 
     def _on_state_change(self, peer: MonitoredPeer, _before: HeadState) -> None:
         if peer.state is HeadState.UP:
@@ -86,10 +90,15 @@ class LossHistory:
     def _record(self, uid: str) -> None:
         if self._detector.is_in_maintenance(uid):
             return
-        self._state.times.setdefault(uid, []).append(self._clock.now().timestamp())
-        self._state.times = {head: times for head in self._state.times if (times := self._list_recent(head))}
+        self._state.times.setdefault(self._membership_of(uid), []).append(self._clock.now().timestamp())
+        self._state.times = {key: times for key in self._state.times if (times := self._list_recent(key))}
         self.saver.changed.set()
 
-    def _list_recent(self, uid: str) -> list[float]:
+    def _membership_of(self, uid: str) -> str:
+        """A head that joins again may be another machine, so its count starts again."""
+        head = self._detector.find_head(uid)
+        return f"{uid} {head.joined}" if head and head.joined else uid
+
+    def _list_recent(self, membership: str) -> list[float]:
         now = self._clock.now().timestamp()
-        return [time for time in self._state.times.get(uid, []) if 0 <= now - time < WINDOW][-_MAX_LOSSES:]
+        return [time for time in self._state.times.get(membership, []) if 0 <= now - time < WINDOW][-_MAX_LOSSES:]

@@ -105,6 +105,14 @@ def test_the_warning_begins_with_the_third_loss_and_ends_by_itself():
     assert check_losses(site.history.count_recent(), ME) == []
 
 
+def test_a_replacement_with_the_same_uid_inherits_no_losses():
+    site = Site()
+    site.power_failure()
+    site.roster.now = members({PEER: replace(head(), joined="2030-01-01T00:00:00Z"), OTHER: head()})
+    site.settle()
+    assert site.history.count_recent()[PEER] == 0
+
+
 async def test_a_restart_of_the_observer_neither_forgets_nor_repeats_a_loss():
     file = MemoryState()
     before = Site(file)
