@@ -203,3 +203,8 @@ def _imported(module: ModuleType) -> set[str]:
 
 def _name(helper: object) -> str:
     return f"{getattr(helper, '__module__', '')}.{getattr(helper, '__name__', '')}"
+
+
+def pytest_sessionstart() -> None:
+    """Drop closed directories from PATH, such as root's after `su`. With them, a missing program is an EACCES."""
+    os.environ["PATH"] = os.pathsep.join(path for path in os.get_exec_path() if os.access(path or ".", os.X_OK))
