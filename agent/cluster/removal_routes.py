@@ -71,7 +71,8 @@ async def _evict(
             done = await membership.recover(evicted=[head.uid for head in removed])
             recovery["records"] = RecordSource(done.source, done.reason, done.unread_data)
     uids = request.audit_fields["head_uid"] = [head.uid for head in removed]
-    request.record_outcome(changed=bool(removed) and not dry_run, kept=len(kept))
+    skipped = kept if plan is None else set(plan).difference(uids)
+    request.record_outcome(changed=bool(removed) and not dry_run, kept=len(skipped))
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **cluster_view_meta(heads.cluster_view())}
     meta |= sole_files_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
     return Result(removed, extra_fields={"kept": kept}, meta={**meta, **(plan_meta(request) if dry_run else {})})

@@ -103,7 +103,9 @@ async def _remove(
         removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
     meta = await asyncio.to_thread(lambda: removal.meta)
     request.audit_fields |= {"files": len(removal.removed), "bytes": meta["bytes"]}
-    request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=len(removal.kept))
+    # A file that is young or protected was a target only if the request names it.
+    spared = sum(1 for file in removal.search.kept if filenames is not None or file.failed)
+    request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=spared + len(removal.kept))
     return Result(removal.removed, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
@@ -181,7 +183,8 @@ async def delete_planned(request: RequestContext, files: FileService) -> Result[
 async def _empty(request: RequestContext, files: FileService, plan: Collection[tuple[str, str]] | None) -> Result:
     deleted, kept = await files.trash.empty(plan, force=request.flag("force"))
     request.audit_fields |= _totals(deleted)
-    request.record_outcome(changed=bool(deleted), kept=len(kept))
+    skipped = len(kept) if plan is None else len(plan) - len(deleted)
+    request.record_outcome(changed=bool(deleted), kept=skipped)
     return _trash_result(deleted, kept)
 
 

@@ -17,8 +17,8 @@ class Change(NamedTuple):
     verb: str
     past_tense: str
     target: str
-    remainder: str = "kept"
-    """The words after the number of targets that stayed as they were."""
+    remainder: str = "skipped"
+    """The words after the number of targets that stayed as they were. Some of them may no longer exist."""
 
 
 _UNITS = "<{unit:unit}|services>"
@@ -29,7 +29,7 @@ _DOWN_HEADS = "<{forwarded_to:if}heads that are down|{head_uid:uid}|the heads th
 _CHANGES = {
     "POST /database/backups": Change("make", "made", "a backup"),
     "DELETE /database/backups/{name}": Change("delete", "deleted", "<the backup {backup}|a backup>"),
-    "POST /database/clean": Change("clean", "cleaned", "the database", "skipped"),
+    "POST /database/clean": Change("clean", "cleaned", "the database"),
     "POST /database/leave": Change("make", "made", "the head leave its cluster"),
     "POST /database/load": Change("load", "loaded", "records"),
     "POST /database/migrate": Change("form", "formed", "a cluster"),

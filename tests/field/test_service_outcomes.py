@@ -250,3 +250,18 @@ def test_an_instance_had_lost_its_template(units: UnitFiles) -> None:
     assert services(units, "disable", "--now", name)[0] == 0
     assert units.state(name) == "inactive"
     assert not units.head.path(f"{UNITS}/multi-user.target.wants/{name}.service").is_symlink()
+
+
+def test_the_audit_line_has_the_outcome_of_the_actions(units):
+    units.add("clusterware-good", SLEEP)
+    units.add("clusterware-bad", "Type=oneshot\nExecStart=/bin/false")
+    for words in ("start clusterware-good", "start clusterware-good", "restart clusterware-good clusterware-bad"):
+        services(units, *words.split())
+
+    def read_audit():
+        matches = ("AUDIT=1", "ROUTE=/head/services", "UNIT=clusterware-good.service")
+        entries = units.head.run("journalctl", "-o", "json", *matches).stdout.splitlines()
+        return [(entry["MESSAGE"].partition(":")[0], entry["CHANGED"]) for entry in map(json.loads, entries)]
+
+    wait_for(lambda: len(read_audit()) == 3, "three audit lines")
+    assert read_audit() == [("Change applied", "1"), ("Nothing changed", "0"), ("Request failed", "1")]

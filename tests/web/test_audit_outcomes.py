@@ -1,19 +1,28 @@
 """An audit line says what came of a request: a change, a part of it, or nothing."""
 
+import asyncio
 import os
 import pwd
+import subprocess
 
+import aiohttp
 import pytest
 
 from agent.log.change_sentences import CHANGES
 from agent.log.journald import build_fields
 from agent.log.message_ids import MESSAGE_IDS
+from tests.support.agents.cluster_heads import cluster_heads
+from tests.support.agents.image_site import DAY, image_site
 from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.logs import log_lines
 from tests.support.machine.disk_faults import read_only
 from tests.support.machine.file_trees import write
+from tests.support.machine.loop_disk import disk
 from tests.support.waiting import eventually
+from tests.support.web.http import client
 from tests.support.web.routes import ROUTES
+
+__all__ = ["disk"]
 
 USER = pwd.getpwuid(os.getuid()).pw_name
 
@@ -30,6 +39,10 @@ async def audit(head, request, body=None, **options):
     with log_lines() as lines:
         status, answer = await head.ask(*request.split(), body, **options)
     assert status < 300, answer
+    return journal_fields(lines)
+
+
+def journal_fields(lines):
     return [
         dict(build_fields(line["event"], "info", line, "test"))
         for line in lines
@@ -109,6 +122,88 @@ async def test_a_restore_names_only_the_files_that_came_back(head):
     assert in_part["MESSAGE"] == "Change applied: root restored b.iso from the trash; 1 not restored"
     assert failed["MESSAGE"] == "Nothing changed: root asked to restore isos/a.iso from the trash; 1 not restored"
     assert failed["FILENAME"] == "isos/a.iso"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("disk", ["ext4"], indirect=True)
+async def test_a_removal_counts_only_the_files_that_went(disk):
+    async with image_site(disk) as site:
+        write(site.store, ["locked/a.iso", "b.iso", "protected.iso"])
+        await asyncio.to_thread(subprocess.check_call, ["chattr", "+i", "locked", "protected.iso"], cwd=site.store)
+        body = {"filenames": ["locked/a.iso", "b.iso", "absent.iso"]}
+        named = await audit(site, "POST /head/files/remove?force=1", body)
+        rest = await audit(site, "DELETE /head/files/unused?force=1")
+    assert named[-1]["MESSAGE"] == "Change applied: root moved 1 file to the trash; 2 skipped"
+    assert rest[-1]["MESSAGE"] == "Nothing changed: root asked to move the unused files to the trash; 1 skipped"
+
+
+@pytest.mark.root
+async def test_emptying_the_trash_counts_only_the_files_that_went(head):
+    write(head.store, ["isos/a.iso", "b.iso"])
+    await eventually(head.unused, lambda names: len(names) == 2)
+    await head.data("DELETE", "/head/files/unused?force=1")
+    plan = [
+        {"filename": file["filename"], "slot": file["slot"]} for file in await head.data("GET", "/head/files/trash")
+    ]
+    await head.data("POST", "/head/files/restore", {"filenames": ["b.iso"]})
+    lines = await audit(head, "POST /head/files/empty-trash", {"plan": plan})
+    assert lines[-1]["MESSAGE"] == "Change applied: root deleted 1 file from the trash; 1 skipped"
+
+
+async def test_a_prune_and_its_undo_count_what_they_skip(tmp_path):
+    async with image_site(tmp_path) as site:
+        for name in ("one", "two", "used"):
+            await site.add_image(name)
+        await site.wait(40 * DAY)
+        plan = await site.data("POST", "/images/prune?dry_run=1", {"older_than": "30d"})
+        await site.add_bootconfig("gpu", image="used")
+        shown = {image["uid"]: image["revision"] for image in plan["images"]}
+        pruned = (await audit(site, "POST /images/prune", {"older_than": "30d", "images": shown}))[-1]
+        assert pruned["MESSAGE"] == f"Change applied: {USER} pruned 2 images; 1 skipped"
+
+        await site.add_image("two")
+        undone = (await audit(site, "POST /images/restore", {"prune": pruned["PRUNE"]}))[-1]
+        assert undone["MESSAGE"] == f"Change applied: {USER} undid a prune of images; 1 not restored"
+        await check_changes_nothing(site, "POST /images/restore", {"prune": pruned["PRUNE"]})
+
+
+@pytest.mark.parametrize("route", ["PUT /repo/rocky/iso", "PATCH /repo/rocky/upload"])
+async def test_a_repeated_upload_is_no_change(head, route):
+    await head.data("POST", "/repos", {"name": "rocky"})
+    with log_lines() as lines:
+        for _ in range(2):
+            body = b"content"
+            if route.endswith("upload"):
+                body = aiohttp.FormData()
+                body.add_field("fields", "{}")
+                body.add_field("iso", b"content", filename="rocky.iso")
+            async with client(head.unix) as session, session.request(*route.split(), data=body) as answer:
+                assert answer.status == 200, await answer.text()
+    assert [line["CHANGED"] for line in journal_fields(lines) if "ROUTE" in line] == ["1", "0"]
+
+
+async def test_a_repeated_confirmation_of_an_empty_platform_is_no_change(tmp_path):
+    async with image_site(tmp_path) as site:
+        await site.use_platform(repos={})
+        await check_changes_once(site, "POST /head/files/accept-empty", {"kind": "repos"})
+
+
+@pytest.mark.release
+async def test_a_request_that_leaves_the_members_as_they_are_is_no_change(tmp_path):
+    async with cluster_heads(tmp_path, 2) as (first, second):
+        assert (await audit(first, "POST /database/migrate"))[-1]["CHANGED"] == "1"
+        await first.restarted(1)
+        await check_changes_nothing(first, "POST /database/migrate")
+
+        invitation = await first.invitation()
+        body = {"url": invitation.url, "token": invitation.token, "ca_sha256": invitation.ca_sha256}
+        lines = await audit(second, "POST /head/join", body)
+        assert [line["ROUTE"] for line in lines if line.get("CHANGED") == "1"] == ["/heads/join", "/head/join"]
+        await second.restarted(1)
+        await first.wait_for_voters(first, second)
+        await check_changes_nothing(second, "POST /head/join", body)
+        (line,) = await audit(first, "POST /heads/evict", {"plan": [second.uid]})
+        assert (line["CHANGED"], line["KEPT"]) == ("0", "1")
 
 
 async def test_both_heads_log_the_outcome_of_a_forwarded_request(tmp_path):
