@@ -156,6 +156,7 @@ async def measure(directory: Path) -> None:
             unused = (await response.json())["data"]
         assert len(unused) == FILES, f"{len(unused)} of {FILES} unused files are listed"
         report(agent, f"peak of a scan that lists {len(unused)} unused files", "VmHWM")
+        await asyncio.sleep(4 * REST)  # The agent returns free memory to the kernel every 30 s.
         report(agent, "after the scan")
         await reach_limits(agent, peers[0])
 

@@ -13,7 +13,7 @@ from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import STATE, Cluster, everywhere
+from tests.support.heads.cluster import Cluster
 
 MANY = 2 if IS_TINY else 15
 WINDOW = 0.5 if IS_TINY else 60.0
@@ -56,13 +56,10 @@ def cost(heads: Heads) -> Iterator[Row]:
         cluster.settled(seconds=120)
         assert sqlite.well(machines[0])
         etcd.settled()
+        for head in machines:  # An agent puts its first backup off for an hour if the joins have delayed its database.
+            head.run("cw-headctl", "database", "backup")
         if not IS_TINY:
-            everywhere(
-                machines,
-                lambda head: any(head.path(f"{STATE}/backups").glob("*.db")),
-                "a backup",
-                2 * FIRST_BACKUP_DELAY,
-            )
+            time.sleep(FIRST_BACKUP_DELAY)
         (alone, _, *shares), (on_sqlite, on_etcd, *sizes) = at_rest(machines)
         cluster.settled()  # Heads that have lost each other would be cheap.
     finally:
