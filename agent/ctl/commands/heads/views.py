@@ -9,7 +9,7 @@ from agent.base.advice import Message, ctl, head, moment
 from agent.ctl.commands.heads.results import DownList, HeadList
 from agent.ctl.commands.shared.head_states import STATE_ORDER
 from agent.ctl.commands.shared.sole_files import describe_sole_files
-from agent.ctl.display.blocks import Block, Column, Extra, Labelled, Line, Prose, Table, Verbatim, age
+from agent.ctl.display.blocks import Block, Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, age
 from agent.ctl.display.formats import capitalize, natural_key
 from agent.heads.wire import DownHead, HeadSummary, Maintenance, StopCheck
 from agent.peers.head_status import QuorumState
@@ -18,7 +18,8 @@ _HIDDEN_FIELDS = ("ca_pem", "generation", "edition", "joined_with")
 """Only --json shows these: a long one, and three constants."""
 _VERBATIM_FIELDS = ("uid", "description", "ssh_public")
 _TIME_FIELDS = ("joined", "maintenance", "last_seen", "since")
-_NO_MAJORITY = "The database has no quorum here. This head itself may be cut off from the others."
+_MAY_BE_CUT_OFF = "This head itself may be cut off from the others."
+_NO_MAJORITY = f"The database has no quorum here. {_MAY_BE_CUT_OFF}"
 
 
 def heads_for_pipe(listed: HeadList) -> Iterator[Block]:
@@ -159,9 +160,10 @@ def _explain_down(listed: DownList) -> Iterator[Line]:
     if not listed.down:
         yield _explain_empty_list(listed, unknown)
     if listed.standing is QuorumState.MINORITY:
-        yield _NO_MAJORITY
+        yield Variant(_NO_MAJORITY, _MAY_BE_CUT_OFF)
     if unknown:
-        yield Message("Unknown: {}.", unknown)
+        line = Message("Unknown: {}.", unknown)
+        yield line if listed.down else Variant(line)  # The first line has named them, but scripts read this one.
     if not listed.has_quorum:
         yield "The database has no quorum: this is only this head's view, and no head can be removed."
     elif listed.down:
