@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, NotRequired, TypedDict
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from agent.base.advice import AdviceStep
 from agent.base.endpoint import Endpoint
@@ -99,6 +99,8 @@ class KeptImage(Struct, frozen=True):
     command: str | None = None
     """The command that deletes it."""
     command_steps: tuple[AdviceStep, ...] = ()
+    gone: bool | UnsetType = UNSET
+    """True if the request names it, and it was deleted before this prune began."""
 
 
 class PruneResult(Struct, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -12,7 +13,8 @@ from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.agents.local_head import uid
 from tests.support.etcd.members import Etcd, one_etcd, open_store
 from tests.support.fakes.memory_store import MemoryStore
-from tests.support.waiting import eventually
+from tests.support.logs import log_lines
+from tests.support.waiting import eventually, wait_for
 
 __all__ = ["one_etcd"]
 
@@ -70,3 +72,19 @@ async def test_a_text_file_that_only_another_head_has_uses_an_image(tmp_path: Pa
         assert (await prune(one))["images"] == []
         one.clock.move(30 * DAY)
         assert len((await prune(one))["images"]) == 1
+
+
+async def test_every_head_may_prune_from_the_same_timer(tmp_path):
+    records = MemoryStore(backend="etcd")
+    async with image_site(tmp_path, records, 1) as one, image_site(tmp_path, records, 2) as two:
+        await one.agent.registry.load()
+        image = await one.add_image("old")
+        await one.wait(40 * DAY)
+        two.clock.move(40 * DAY)
+        with log_lines() as lines:
+            async with two.agent.heads.lock.hold("prune images"):
+                command = asyncio.create_task(one.ctl("images", "prune", "--older-than", "30d", "--yes"))
+                await wait_for(lambda: any(line.get("code") == "busy" for line in lines))
+                await two.objects[Kind.IMAGE].delete(image)
+            done = await command
+    assert (done.returncode, done.stdout.splitlines()[-1:]) == (0, ["Already gone: 1 image."]), done

@@ -34,7 +34,7 @@ def plan_prune(
         kept += _list_parents(images, due)
     else:
         gone = shown.keys() - {image.uid for image in wanted}
-        kept += [KeptImage(uid, None, GONE) for uid in sorted(gone)]
+        kept += [KeptImage(uid, None, GONE, gone=True) for uid in sorted(gone)]
     return due, kept
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from agent.ctl.client.api import request
+from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.commands.objects.images import views
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
@@ -23,8 +24,9 @@ def prune(arguments: Arguments) -> Result[PruneResult]:
         return plan
     arguments.display.confirm(_DOING, plan)
     revisions = {image.uid: image.revision or 0 for image in plan.value.images}
+    body = PruneRequest(arguments.older_than, revisions)
     try:
-        reply = request(arguments.agent, PRUNE, PruneRequest(arguments.older_than, revisions), doing=_DOING)
+        reply = CleanupWait(arguments.agent).send(lambda agent: request(agent, PRUNE, body, doing=_DOING))
     except CliError as err:
         err.changed = err.code == "partly-pruned"
         raise
@@ -35,7 +37,7 @@ def prune(arguments: Arguments) -> Result[PruneResult]:
         done,
         views.prune_done,
         json={**reply.raw_data, "kept": kept},
-        exit_status=degraded_if(done.kept),
+        exit_status=degraded_if(any(not image.gone for image in done.kept)),
         changed=bool(done.images),
     )
 

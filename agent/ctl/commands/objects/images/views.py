@@ -120,8 +120,10 @@ def prune_plan(plan: PruneResult) -> Iterator[Block]:
 
 def prune_done(done: PruneResult) -> Iterator[Block]:
     """Render what a prune has deleted, how to undo it, and how to free the space."""
-    yield from _describe_kept("Not pruned:", done.kept)
+    yield from _describe_kept("Not pruned:", [image for image in done.kept if not image.gone])
     yield from format_unasked(done.unasked)
+    if gone := sum(1 for image in done.kept if image.gone):
+        yield f"Already gone: {format_count(gone, 'image')}."
     if not done.prune:
         return
     yield Message("Pruned {}. To undo it on this head: {}", _format_total(done), ctl("images", "restore", done.prune))
