@@ -61,6 +61,12 @@ class Event:
         self.templates = templates
         self._reword = reword
 
+    def choose_opening(self, usual: str, facts: Mapping[str, Any]) -> str:
+        """Return the first words of a line."""
+        if self._reword and (wording := self._reword(facts)):
+            return wording.opening
+        return usual
+
     def format(self, opening: str, facts: Mapping[str, Any]) -> str:
         """Return the MESSAGE of one line. `facts` are sanitized."""
         if self._reword and (wording := self._reword(facts)):

@@ -21,6 +21,7 @@ from agent.base.probe import Probe
 from agent.log import journald
 from agent.log.facts import sanitize_facts
 from agent.log.head_names import HEAD_NAMES
+from agent.log.message_ids import EVENTS
 from agent.log.sanitize import sanitize_lines
 from agent.log.throttle import SUBJECT_QUOTA, LogLine, Quota, subject_of
 from agent.log.writer import SYSLOG_IDENTIFIER, JournalWriter
@@ -100,6 +101,13 @@ def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -
     message = journald.build_message(event["event"], facts)
     with contextlib.suppress(OSError), path.open("a", encoding="ascii") as file:
         file.write(json.dumps({"peer": CALLER.get().get("peer"), **event, "message": message}, default=str) + "\n")
+    return event
+
+
+def _reword_event(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    """Begin a line of the terminal with the same words as that of the journal."""
+    if declared := EVENTS.get(event["event"]):
+        event["event"] = declared.choose_opening(event["event"], event)
     return event
 
 
@@ -189,7 +197,8 @@ class Logging:
             colors = sys.stderr.isatty() and "NO_COLOR" not in os.environ
             stamp = structlog.processors.TimeStamper(fmt="%H:%M:%S", utc=False)
             copies = [partial(_append_json, self._copy)] if self._copy else []
-            output = [_sanitize, stamp, *copies, structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)]
+            console = structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)
+            output = [_sanitize, stamp, *copies, _reword_event, console]
         structlog.configure(
             processors=[*shared, *output],
             wrapper_class=structlog.make_filtering_bound_logger(level),

@@ -41,6 +41,11 @@ def test_lines_on_a_terminal_are_plain() -> None:
         assert part in text
 
 
+def test_a_terminal_gets_the_outcome_of_a_request_too():
+    text = logged("log.info('Change applied', method='DELETE', route='/head/join', changed=0)")
+    assert "] Nothing changed " in text
+
+
 def test_level_decides_what_is_kept() -> None:
     text = logged("log.info('no')\nlog.warning('yes')\nlogging_.set_level('debug')\nlog.debug('now')", level="warning")
     assert "no" not in text.replace("now", "")
