@@ -23,7 +23,7 @@ from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator
 from agent.web.request_context import Caller
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import RejectedToken
+from agent.web.token_claims import MissingPermission, RejectedToken
 
 log = structlog.get_logger()
 
@@ -113,7 +113,7 @@ class RequestLogger:
             log.debug("Request answered", method=entry.request.method, path=entry.request.path[:200], status=status)
             return
         fields = self._log_fields(entry, status)
-        if isinstance(error, RejectedToken):
+        if isinstance(error, RejectedToken | MissingPermission):
             fields |= {"subject": error.claims.subject, "token_id": error.claims.token_id}
         if error is None:
             if status < 400:

@@ -71,6 +71,15 @@ class RejectedToken(Unauthorized):
         self.claims = claims
 
 
+class MissingPermission(Forbidden):
+    """A valid token lacks the permission that a route requires."""
+
+    def __init__(self, claims: Claims, permission: str | None) -> None:
+        reason = f"the token of {claims.subject} does not have the permission {permission}, which this route requires"
+        super().__init__(reason, code="permission")
+        self.claims = claims
+
+
 VerifyToken = Callable[[str, ClusterMembers, datetime], Claims]
 """Verifies a token with the `ssh_public` of its issuer, and returns its claims. Raises Unauthorized. Does not block."""
 
@@ -153,7 +162,4 @@ def check_permission(claims: Claims, permission: str | None) -> None:
     """Raise Forbidden if the token does not have the permission that the route requires."""
     enough = {permission, ADMIN_PERMISSION} if permission == JOIN_PERMISSION else {permission}
     if claims.permissions.isdisjoint(enough):
-        raise Forbidden(
-            f"the token of {claims.subject} does not have the permission {permission}, which this route requires",
-            code="permission",
-        )
+        raise MissingPermission(claims, permission)

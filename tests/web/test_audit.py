@@ -184,6 +184,7 @@ async def test_denied_reads_are_audited(heads: list[LocalHead]) -> None:
         (403, "denied", "127.0.0.1"),
         (403, "denied", "127.0.0.1"),
     ]
+    assert [line.get("token_id") for line in audit(lines)] == [None, read_token_id(reader), None]
 
 
 async def test_an_expired_token_is_named_only_if_its_signature_is_valid(heads: list[LocalHead]) -> None:
