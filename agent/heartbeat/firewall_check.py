@@ -53,7 +53,7 @@ class FirewallCheck:
                     "Heartbeats do not arrive from a head that answers", head_uid=peer.uid, todo=Worded(self.todo)
                 )
             elif peer.state is HeadState.DOWN:
-                log_state_change(peer, before)
+                log_state_change(peer, before, is_alone=not self._receives_heartbeats)
 
     @property
     def _receives_heartbeats(self) -> bool:
@@ -69,13 +69,19 @@ class FirewallCheck:
             log_state_change(peer, before)
 
 
-def log_state_change(peer: MonitoredPeer, before: HeadState) -> None:
-    """Log the new state of a head. If an operator has to act, this is a warning."""
+def log_state_change(peer: MonitoredPeer, before: HeadState, *, is_alone: bool = False) -> None:
+    """Log the new state of a head. If an operator has to act, this is a warning.
+
+    `is_alone`: this head hears no other one, so it may lack the quorum for an eviction.
+    """
     fields = {"head_uid": peer.uid, "before": str(before), "last_seen": peer.last_seen}
     silence = round(max(0.0, peer.state_since - peer.silent_since))
     match peer.state:
         case HeadState.DOWN if peer.stopped_at is not None:
             log.info("Head has stopped", **fields)
+        case HeadState.DOWN if is_alone:
+            advice = Message("for the next steps: {}", ctl("status"))
+            log.warning("Head is down", **fields, silence=silence, todo=Worded(advice))
         case HeadState.DOWN:
             todo = f"start its agent or, if it will not return, run: cw-headctl heads evict {peer.uid}"
             advice = Message("if it will not return: {}", ctl("heads", "evict", peer.uid))

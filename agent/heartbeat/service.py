@@ -10,7 +10,7 @@ from typing import NoReturn, Protocol
 
 import structlog
 
-from agent.base.advice import Message, Worded, ctl, systemctl
+from agent.base.advice import Message, Worded, systemctl
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.histogram import Histogram
@@ -31,11 +31,7 @@ MIN_RETRY_DELAY, MAX_RETRY_DELAY = 0.2, 2.0
 CONNECT_SPACING = 0.05
 """Seconds between the first connections to two heads. The process would keep the memory of simultaneous handshakes."""
 _MAX_LOGGED_REASONS = 1
-_TODO = Message(
-    "run there: {}. If the head will not return, run here: {}",
-    systemctl("status", "clusterware-head-agent"),
-    ctl("heads", "evict", "--down"),
-)
+_TODO = Message("run there: {}", systemctl("status", "clusterware-head-agent"))
 
 LAG_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 3.0)
 """Seconds."""

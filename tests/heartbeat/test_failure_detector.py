@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextvars import copy_context
 from dataclasses import replace
 from typing import NamedTuple
@@ -24,6 +25,7 @@ from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
 from tests.support.fakes.peers import MemoryPeers
 from tests.support.logs import log_lines
+from tests.support.waiting import wait_for
 
 URL = "https://10.0.0.9:52390"
 UP, SUSPECT, DOWN, UNKNOWN = HeadState.UP, HeadState.SUSPECT, HeadState.DOWN, HeadState.UNKNOWN
@@ -413,6 +415,17 @@ def test_a_silent_head_in_maintenance_gets_no_advice(three: Observer) -> None:
         three.wait(6, PEER)
     (down,) = (line for line in lines if line["event"] == "Head is down")
     assert (down["log_level"], down["head_uid"], "todo" in down) == ("info", OTHER, False)
+
+
+async def test_a_head_that_hears_no_other_is_not_advised_to_evict():
+    observer = Observer(PEER)
+    observer.receive(PEER)
+    check = asyncio.create_task(FirewallCheck(observer.detector, MemoryPeers(), "port 52390").run())
+    with log_lines() as lines:
+        observer.wait(6)
+        await wait_for(lambda: any("todo" in line for line in lines))
+    check.cancel()
+    assert (lines[-1]["event"], lines[-1]["todo"].partition("cw-headctl ")[2]) == ("Head is down", "status")
 
 
 def test_a_hostile_report_does_not_make_own_heartbeats_invalid() -> None:
