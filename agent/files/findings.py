@@ -200,7 +200,7 @@ def check_incomplete_files(problems: Mapping[str, str]) -> list[Finding]:
     if not problems:
         return []
     detail = join_some(sorted(f"{filename} {problem}" for filename, problem in problems.items()))
-    todo = Message("copy the whole file into the store, or correct the object: {}", _LIST_MISSING)
+    todo = Message("copy the whole file into the store, or correct the object. For the whole list: {}", _LIST_MISSING)
     detail = f"{detail}: nodes that need it cannot boot"
     return [failed("incomplete files", STORE, detail, todo, RESCAN_MISSING, cause="file-incomplete", items=problems)]
 
@@ -210,7 +210,7 @@ def check_missing_objects(missing: Sequence[tuple[str, str, str]]) -> list[Findi
     if not missing:
         return []
     detail = join_some(sorted(f"{name} names {NOUNS[kind]} {key}, which does not exist" for name, kind, key in missing))
-    todo = Message("change or delete the boot configuration: {}", _LIST_MISSING)
+    todo = Message("change or delete the boot configuration. For the whole list: {}", _LIST_MISSING)
     items = [f"{name}: {kind} {key}" for name, kind, key in missing]
     return [
         failed(
@@ -288,7 +288,8 @@ def check_trash(
     """Check whether the trash expires. `oldest` and `ttl` are seconds. The expiry waits for the `unanswered` heads."""
     if not files:
         return ok("trash", STORE, "the trash is empty")
-    detail = f"{files} files, {format_bytes(size)} in the trash"
+    noun = "file" if files == 1 else "files"
+    detail = f"{files} {noun}, {format_bytes(size)} in the trash"
     if unanswered and oldest > ttl:
         waiting = Message("{} do not expire: {}", detail, explain_unanswered(unanswered))
         todo = Message.of(ctl("status", on=unanswered[0]))

@@ -83,6 +83,17 @@ async def test_swapped_files_are_a_warning_and_a_finding_until_the_rollback(boot
     assert "file-of-wrong-kind" not in await booting.causes()
 
 
+@pytest.mark.parametrize("obstacle", ["none", "deleted image", "lost kernel", "frozen"])
+async def test_a_rollback_is_offered_only_if_it_works(she, obstacle):
+    if obstacle == "deleted image":
+        await she.run("images rm one --force --yes")
+    if obstacle == "lost kernel":
+        (she.head.store / (await she.show())["kernel"]["filename"]).unlink()
+    more = ["--frozen"] if obstacle == "frozen" else []
+    output = await she.run("bootconfigs set compute --image two --kernel ./vmlinuz-2", *more)
+    await she.run("bootconfigs rollback compute", status=0 if "To roll back" in output else 1)
+
+
 async def test_only_a_known_kind_in_the_wrong_field_is_a_warning(she):
     (she.head.directory / "packed").write_bytes(gzip.compress(make_file("vmlinuz")))
     for line, is_wrong in (

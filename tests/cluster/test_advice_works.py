@@ -48,6 +48,9 @@ async def heads_in(state, directory):
         own = heads[0]
         if count > 1:
             await form_cluster(*heads)
+        own.set("files", min_age=0.01)
+        (own.store / "old.iso").write_bytes(bytes(10))
+        await own.data("POST", "/images", {"name": "old"})
         for head in heads[count - dead :]:
             head.stop()
             await head.etcd.end(signal.SIGKILL)
@@ -85,6 +88,12 @@ async def test_each_recommended_command_works(tmp_path, state, way_out):
         assert f"{own.uid} (no answer)" not in printed
         for line in advised & QUESTIONS:
             assert (await own.ctl(*line.split())).returncode in (0, 3), line
+
+        for line in ("files unused", "images ls --unused"):
+            for command in re.findall("cw-headctl (.*)", (await own.ctl(*line.split())).stdout):
+                force = ["--force"] if command == "files rm" else []  # It is the only file of the store.
+                done = await own.ctl(*command.split(), *force, "--yes")
+                assert done.returncode in (0, 3), done
 
         if way_out == "token --join":
             join = (await other.ctl(*way_out.split())).stdout.splitlines()[-1]

@@ -96,7 +96,7 @@ class FakeUnit:
             "NRestarts": Variant("u", self.restarts),
             "Result": Variant("s", self.result),
             "ExecMainCode": Variant("i", 2 if self.result == "signal" else 1 if self.main_exit else 0),
-            "ExecMainStatus": Variant("i", 9 if self.result == "signal" else 0),
+            "ExecMainStatus": Variant("i", {"signal": 9, "exit-code": 1}.get(self.result, 0)),
             "Type": Variant("s", "simple"),
             "ConditionTimestamp": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionTimestampMonotonic": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),

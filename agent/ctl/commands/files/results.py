@@ -25,6 +25,7 @@ class UnusedFiles(Struct, frozen=True):
 
     files: Sequence[StoredFile]
     meta: UnusedMeta
+    has_quorum: bool
 
 
 class RemovalPlan(Struct, frozen=True, kw_only=True):

@@ -22,7 +22,7 @@ def list_unused(arguments: Arguments) -> Result[UnusedFiles]:
     doing = "list the unused files"
     with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         reply = request(arguments.agent, LIST_UNUSED, doing=doing)
-    unused = UnusedFiles(reply.data, reply.meta)
+    unused = UnusedFiles(reply.data, reply.meta, has_quorum=reply.stale_seconds is None)
     as_json = {
         "unused": reply.raw_data,
         "kept": reply.raw_meta["kept"],

@@ -8,6 +8,7 @@ from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import file_line, format_dangling, format_kept, format_overruled
 from agent.ctl.commands.files.results import Removal, RemovalPlan, UnusedFiles
+from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM
 from agent.ctl.display.blocks import Block, Prose, Table, age
 from agent.ctl.display.formats import format_count
 from agent.files.wire import StoredFile, UnusedMeta
@@ -17,7 +18,8 @@ def unused_files(unused: UnusedFiles) -> Iterator[Block]:
     """Render the unused files, and why others are kept."""
     if unused.files:
         yield _file_table(unused.files)
-        yield Message("{}. To remove: {}", _format_total(unused.meta), ctl("files", "rm"))
+        advice = Message("To remove: {}", ctl("files", "rm")) if unused.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
+        yield Message("{}. {}", _format_total(unused.meta), advice)
     else:
         yield "No file is unused."
     yield from format_kept(unused.meta)

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from msgspec import structs
 
 from agent.base.advice import Message, ctl
+from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects import views
 from agent.ctl.commands.objects.field_arguments import make_set_command, read_edit, read_given_fields
@@ -22,6 +23,7 @@ from agent.ctl.commands.objects.upload.writer import Edit, ObjectWriter, Written
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.result import Result
+from agent.images.wire import ROLL_BACK
 
 _ROLLBACK_FIELDS = ("kernel", "initramfs", "image", "cmdline")
 
@@ -121,8 +123,17 @@ def _update(agent: AgentEndpoint, before: ReceivedObject, edit: Edit, doing: str
         changed_fields=edit.names,
         files=written.files,
         warnings=written.warnings,
-        can_roll_back=before.kind is BOOTCONFIG and boots_differently,
+        can_roll_back=before.kind is BOOTCONFIG and boots_differently and _can_roll_back(agent, after),
     )
+
+
+def _can_roll_back(agent: AgentEndpoint, bootconfig: ReceivedObject) -> bool:
+    """Ask the agent with a dry run. A change often replaces an image or a file because it is lost."""
+    try:
+        request(agent, ROLL_BACK.at(bootconfig.uid).query(dry_run=True), doing="check the rollback")
+    except CliError:
+        return False
+    return True
 
 
 def _follow_copies(arguments: Arguments, change: ObjectChange) -> Result[ObjectChange]:

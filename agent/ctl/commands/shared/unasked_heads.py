@@ -1,11 +1,13 @@
-"""The warning about heads that a search for references could not ask."""
+"""What the lists of unused files and images say while other heads do not answer."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import Message, head
+from agent.base.advice import Message, ctl, head
 from agent.files.wire import UnaskedHead
+
+NO_REMOVAL_WITHOUT_QUORUM = Message("Nothing can be removed while the database has no quorum. See: {}", ctl("status"))
 
 
 def format_unasked(heads: Sequence[UnaskedHead]) -> list[Message]:

@@ -49,6 +49,7 @@ async def record_two_heads() -> None:
             await record(f"{compromised} --yes", files={"site.ini": CONFIG})
             record.agent = witness
             await eventually(lambda: witness.answer("GET", "/heads"), lambda answer: "problem" in answer["meta"])
+            await _wait_for_lost_quorum(witness, two)
             await record("heads", "status")
             await record("leave", typed="y")
             await record("leave", typed="leave")

@@ -30,7 +30,8 @@ def _list_unused(agent: AgentEndpoint) -> Result[UnusedImages]:
     reply = request(agent, LIST_UNUSED_IMAGES, doing="list the unused images")
     images = reply.data
     freed_bytes = reply.meta["bytes"] if images else 0
-    return Result(UnusedImages(images, freed_bytes), views.unused_images, json=reply.raw_data)
+    unused = UnusedImages(images, freed_bytes, has_quorum=reply.stale_seconds is None)
+    return Result(unused, views.unused_images, json=reply.raw_data)
 
 
 def _list_all(agent: AgentEndpoint) -> Result[ImageList]:

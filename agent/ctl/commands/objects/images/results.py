@@ -56,3 +56,4 @@ class UnusedImages(Struct, frozen=True):
 
     images: Sequence[ImageUsage]
     freed_bytes: int
+    has_quorum: bool

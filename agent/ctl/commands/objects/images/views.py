@@ -8,7 +8,7 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.formatting import format_bytes, format_duration, join_some
 from agent.ctl.commands.objects.formats import format_size, recorded_time
 from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
-from agent.ctl.commands.shared.unasked_heads import format_unasked
+from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
 from agent.ctl.display.blocks import Block, Prose, Table, age
 from agent.ctl.display.formats import format_count
 from agent.images.wire import ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
@@ -90,10 +90,12 @@ def unused_images(unused: UnusedImages) -> Iterator[Block]:
             deletion = Message.from_steps(image.command_steps, image.command)
             yield Message("To delete the platform's {}, run: {}", image.name or image.uid, deletion)
     total = f"{format_count(len(images), 'unused image')}, {format_bytes(unused.freed_bytes)} to free."
-    if any(image.source == "agent" for image in images):
+    if all(image.source != "agent" for image in images):
+        yield total
+    elif unused.has_quorum:
         yield Message("{} To delete the old ones: {}", total, ctl("images", "prune", "--older-than", "30d"))
     else:
-        yield total
+        yield Message("{} {}", total, NO_REMOVAL_WITHOUT_QUORUM)
 
 
 def _make_unused_table(images: Sequence[ImageUsage]) -> Table:
