@@ -9,6 +9,7 @@ import os
 import pytest
 
 from agent.config import load
+from agent.files.failures import FailedRemoval
 from agent.files.file_entries import SlotAccess
 from tests.files.small_store import HOUR, setup, store
 from tests.files.test_files_permissions import AGENT, as_agent, files, root
@@ -149,3 +150,17 @@ async def test_a_failure_outlasts_a_restart_but_not_its_repair(tmp_path):
     async with head.running():
         await head.unused()
         assert await failed_files() == []
+
+
+@pytest.mark.parametrize("content", ["{", '{"in_store": 1}'])
+async def test_a_damaged_list_of_failures_is_dropped(tmp_path, content):
+    head = LocalHead(tmp_path)
+    head.set("files", min_age=0)
+    head.state.mkdir(exist_ok=True)
+    saved = head.state / "file-failures.json"
+    saved.write_text(content)
+    write(head.store, ["stuck.iso"])
+    async with head.running():
+        (file,) = await head.agent.files.service._store.stat_files(["stuck.iso"])
+        head.agent.files.service.failures.report_removal([FailedRemoval(file, "I/O error")])
+        await wait_for(lambda: saved.exists() and "stuck.iso" in saved.read_text())

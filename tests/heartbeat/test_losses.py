@@ -11,6 +11,7 @@ from agent.heartbeat.findings import check_losses
 from agent.heartbeat.losses import WINDOW, LossHistory
 from tests.heartbeat.test_failure_detector import Observer
 from tests.support.agents.daemon import configure, ready
+from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, head, members
 from tests.support.fakes.memory_state import MemoryState
 
@@ -147,3 +148,13 @@ async def test_a_single_head_reports_its_own_crashes(tmp_path):
             agent.signal(number)
             agent.ended()
     assert seen == [[]] * 4 + [["its agent has started 3 times in the last hour after a crash or a power failure"]] * 2
+
+
+@pytest.mark.parametrize("content", ["{", '{"times": 1, "is_running": true}'])
+async def test_a_damaged_history_starts_again(tmp_path, content):
+    head = LocalHead(tmp_path)
+    head.state.mkdir(exist_ok=True)
+    (head.state / "lost-heads.json").write_text(content)
+    async with head.running():
+        head.agent.heartbeats.losses.begin_run()
+        assert head.agent.heartbeats.losses.count_recent() == {head.uid: 0}
