@@ -163,4 +163,4 @@ async def test_a_damaged_list_of_failures_is_dropped(tmp_path, content):
     async with head.running():
         (file,) = await head.agent.files.service._store.stat_files(["stuck.iso"])
         head.agent.files.service.failures.report_removal([FailedRemoval(file, "I/O error")])
-        await wait_for(lambda: saved.exists() and "stuck.iso" in saved.read_text())
+        await wait_for(lambda: saved.exists() and "I/O error" in saved.read_text())
