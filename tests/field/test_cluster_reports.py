@@ -237,7 +237,8 @@ class TestTwoHeads:
             reports(head, "ports 52390 and 52392 in the firewall of this head")
             assert head.api("GET", "/heads").data[other.uid]["state"] == "suspect"
             assert "ports 52390 and 52392 in the firewall of this head" in head.journal()[before:]
-            assert "evict" not in head.journal()[before:] + problems(head)
+            own_request = "Nothing changed: root asked to evict the heads that are down"
+            assert "evict" not in head.journal()[before:].replace(own_request, "") + problems(head)
 
             other.stop_agent()  # Now the database says that it is down, and no head can take that back.
             wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down", 60)
