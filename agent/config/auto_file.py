@@ -9,10 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from agent.base.names import SERVICE_UNIT
 from agent.config.editor import set_key
 
 AUTO_PATH = Path("/etc/clusterware-head-agent/head-agent.auto.ini")
 """Only root may write it: systemd hands the agent whichever file `auth.ssh_key` names."""
+AUTO_BACKUP = Path(f"/etc/systemd/system/{SERVICE_UNIT}.d/head-agent.auto.ini.bak")
+"""Counts if a playbook deletes the file. It is not in the state directory, which the agent can write."""
 
 HEAD_UID = "head.uid"
 SSH_KEY = "auth.ssh_key"

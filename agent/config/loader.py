@@ -10,10 +10,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.base import file_presence
 from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, decode_text, normalize_uid
 from agent.config import ini
-from agent.config.auto_file import AUTO_KEYS, AUTO_PATH, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.auto_file import AUTO_BACKUP, AUTO_KEYS, AUTO_PATH, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
@@ -69,16 +70,18 @@ def load(
     """
     env = os.environ if environ is None else environ
     given, doubts = _parse_file(path, read_text(path) if text is None else text)
+    stored: ParsedFile = {}
     if auto is None:
-        has_all_keys = len(_select_auto_keys(given)) == len(AUTO_KEYS)
-        auto = {} if has_all_keys else read_auto()
+        if len(_select_auto_keys(given)) < len(AUTO_KEYS):
+            stored = _parse_auto(_build_config(given).state.directory)
+        auto = _select_auto_keys(stored)
     for key in auto.keys() & {SSH_KEY, CLIENT_PORT}:
         section, name = key.split(".")
         where = str(AUTO_PATH)
         value = _parse_value(_kind_of(section, name, where), auto[key], where, key)
         given.setdefault(section, {}).setdefault(name, (where, value))
     config = _build_config(given)
-    origins = {f"{section}.{name}": where for section in given for name, (where, _) in given[section].items() if name}
+    origins = _locate_keys(given)
     head, files = config.head, config.files
     base, exists, origin = read_base_ini(config, env)
     stores, doubt = _platform_stores(base, head.base_ini_storage_key, origin) if exists else ([], "")
@@ -111,6 +114,7 @@ def load(
         head=head,
         files=files,
         origins=origins,
+        auto_lines={key: line for key, line in _locate_keys(stored).items() if origins.get(key) == str(AUTO_PATH)},
         doubts=tuple(doubts),
         peer_url=_peer_url(base),
         store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
@@ -123,10 +127,33 @@ def load(
     return config
 
 
-def read_auto() -> dict[str, str]:
+def read_auto(state: Path) -> dict[str, str]:
     """Return the values of head-agent.auto.ini, which need not exist. Raises ConfigError."""
-    parsed, _ = _parse_file(AUTO_PATH, read_text(AUTO_PATH))
-    return _select_auto_keys(parsed)
+    return _select_auto_keys(_parse_auto(state))
+
+
+def locate_auto(state: Path, key: str) -> str:
+    """Return the file and the line of a value of `read_auto`. Raises ConfigError."""
+    return _locate_keys(_parse_auto(state))[key]
+
+
+def _parse_auto(state: Path) -> ParsedFile:
+    path = AUTO_PATH
+    if not os.path.lexists(AUTO_PATH) and _may_have_run(state):  # With neither, the machine was reset or is a clone.
+        path = AUTO_BACKUP
+    parsed, _ = _parse_file(path, read_text(path))
+    return parsed
+
+
+def _may_have_run(state: Path) -> bool:
+    try:
+        return file_presence.lexists(state / UID_FILE)
+    except OSError:  # An operator may not look there.
+        return True
+
+
+def _locate_keys(parsed: ParsedFile) -> dict[str, str]:
+    return {f"{section}.{name}": where for section in parsed for name, (where, _) in parsed[section].items() if name}
 
 
 def find_auto_keys(path: Path, text: str) -> dict[str, str]:
@@ -392,7 +419,7 @@ def read_text(path: Path) -> str:
     try:
         return decode_text(path.read_bytes())
     except FileNotFoundError:
-        if path in (CONFIG_PATH, AUTO_PATH):
+        if path in (CONFIG_PATH, AUTO_PATH, AUTO_BACKUP):
             return ""
         raise ConfigError(f"{path}: does not exist") from None
     except (OSError, UnicodeDecodeError) as err:

@@ -58,6 +58,12 @@ class Config:
     """Warnings about values that may be meant otherwise."""
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Where each value that is not a default comes from, by `section.key`."""
+    auto_lines: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """The file and the line of each value that comes from head-agent.auto.ini."""
+
+    def cite(self, key: str) -> str:
+        """Return ` (from FILE:LINE)` for a value of head-agent.auto.ini, where nobody would look for it, or nothing."""
+        return f" (from {self.auto_lines[key]})" if key in self.auto_lines else ""
 
     @property
     def warnings(self) -> list[Text]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.base.advice import Message, Text, ctl, systemctl
+from agent.base.advice import Message, Text, command, ctl, systemctl
 from agent.doctor.finding import Cause, Finding, failed, warning
 
 _APPLY = ctl("config", "apply", root=True)
@@ -17,6 +17,17 @@ def invalid_configuration(subject: str, error: Text, *, is_running: bool) -> Fin
         "fix this, then `{}`", systemctl("reload", "clusterware-head-agent") if is_running else ctl("setup", root=True)
     )
     return failed("configuration", subject, detail, todo, cause=Cause.INVALID_CONFIGURATION)
+
+
+def unusable_ssh_key(path: str, detail: Text) -> Finding:
+    """Return the finding for a key that cannot sign tokens."""
+    todo = Message(
+        "set another key in [auth] ssh_key, or make host keys: `{}`. Then run `{}` and `{}`",
+        command("ssh-keygen", "-A", root=True),
+        _APPLY,
+        systemctl("restart", "clusterware-head-agent"),
+    )
+    return failed("SSH key", path, detail, todo, cause="ssh-key-unusable")
 
 
 def unapplied_configuration(check: str, subject: str, detail: Text, items: Iterable[str] = ()) -> Finding:

@@ -123,6 +123,8 @@ class Report(Struct, frozen=True, kw_only=True):
     uid: str
     description: str
     version: str
+    host_name: str | None = None
+    """The name of the machine, as the agent sees it."""
     cluster: str | None = None
     standing: str | None = None
     verdict: str | None = None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+import socket
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -199,7 +200,7 @@ async def _resolves(host: str) -> bool | None:
 
 def describe_head(uid: str, read_members: Callable[[], ClusterMembers]) -> ReportFields:
     """Return the fields of the doctor's report that need no check."""
-    fields: ReportFields = {"uid": uid, "description": "", "version": __version__}
+    fields: ReportFields = {"uid": uid, "description": "", "version": __version__, "host_name": socket.gethostname()}
     with contextlib.suppress(Unavailable):
         members = read_members()
         own = members.heads.get(uid)

@@ -17,6 +17,7 @@ from agent.base.advice import Message, Worded
 from agent.base.dns import start_lookup
 from agent.base.errors import AgentError, Unavailable
 from agent.config import Config
+from agent.config.auto_file import HEAD_UID, SSH_KEY
 from agent.feature import Runtime
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.certificate_renewer import CertificateRenewer
@@ -39,7 +40,7 @@ class CertificateService:
     def __init__(self, runtime: Runtime, ssh_key_path: Path, addresses: Callable[[], HeadAddresses]) -> None:
         """Blocks for the disk."""
         live, clock, loops = runtime.live, runtime.clock, runtime.loops
-        files = IdentityFiles(live.config.state.directory, live.config.head.uid, addresses)
+        files = IdentityFiles(live.config.state.directory, live.config.head.uid, addresses, live.config.cite(HEAD_UID))
         self._disks = runtime.disks
         self.site_certificate = SiteCertificate(live, clock.now)
         self.problem: Message | None = None
@@ -47,6 +48,7 @@ class CertificateService:
         self._files = files
         self._clock = clock
         self._ssh_key_path = ssh_key_path
+        self._ssh_key_origin = live.config.cite(SSH_KEY)
         self._host_name = live.mode.host_name
         self._callbacks: list[Callable[[HeadIdentity], Awaitable[None]]] = []
         try:
@@ -86,7 +88,7 @@ class CertificateService:
 
     async def _publish(self, registry: HeadRegistry, tls: ServerTls, identity: HeadIdentity) -> None:
         tls.refresh()
-        signing_key = await self._disks.system.run(load_signing_key, self._ssh_key_path)
+        signing_key = await self._disks.system.run(load_signing_key, self._ssh_key_path, self._ssh_key_origin)
         host_name = self._host_name or socket.gethostname()
         await registry.publish_own_head(
             Head(

@@ -68,10 +68,13 @@ class IdentityFiles:
     `ca.pem` has the CA's certificate without its key, for etcd and for people.
     """
 
-    def __init__(self, directory: Path, uid: str, head_addresses: Callable[[], HeadAddresses]) -> None:
+    def __init__(
+        self, directory: Path, uid: str, head_addresses: Callable[[], HeadAddresses], uid_origin: str = ""
+    ) -> None:
         self._directory = directory
         self._head_file = directory / HEAD_CERTIFICATE_FILE
         self._uid = uid
+        self._uid_origin = uid_origin
         self._head_addresses = head_addresses
         self._abandoned_address: str | None = None
         """The lost address from which this head has moved since the agent started."""
@@ -151,7 +154,7 @@ class IdentityFiles:
         owner = uris[0] if uris else "no head"
         if owner != HEAD_URN + self._uid:
             raise Unavailable(
-                f"{self._head_file} is the certificate of {owner}, and this head is {self._uid}. "
+                f"{self._head_file} is the certificate of {owner}, and this head is {self._uid}{self._uid_origin}. "
                 "If this machine is a copy of that head, remove all files in the state directory, and restart the "
                 "agent. If the uid of this head was changed, change it back"
             )

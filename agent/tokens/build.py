@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from pathlib import Path
 
+from agent.config.auto_file import SSH_KEY
 from agent.feature import Feature, Runtime
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
@@ -18,7 +19,8 @@ def build_tokens(
     runtime: Runtime, store: RecordStore, registry: HeadRegistry, ssh_key_path: Path, unlisted_end: datetime | None
 ) -> Feature:
     """Until `unlisted_end`, tokens of an earlier version may be valid."""
-    maker = JwtMaker(runtime.disks, ssh_key_path, lambda: registry.members, runtime.clock)
+    key_origin = runtime.live.config.cite(SSH_KEY)
+    maker = JwtMaker(runtime.disks, ssh_key_path, lambda: registry.members, runtime.clock, key_origin)
     return Feature(
         routes=routes(maker, TokenStore(store, registry, runtime.clock, unlisted_end)),
         checks=token_checks(runtime.disks, runtime.live),

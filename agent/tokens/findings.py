@@ -7,9 +7,12 @@ from functools import partial
 
 from agent.base.advice import Message, systemctl
 from agent.base.disks import Disks
+from agent.base.errors import Unavailable
 from agent.base.installation import DOCUMENTS
-from agent.config import LiveConfig
+from agent.config import Config, LiveConfig
+from agent.config.auto_file import SSH_KEY
 from agent.config.system_files import AGENT_UNIT
+from agent.doctor.configuration_findings import unusable_ssh_key
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, warning
 from agent.tokens.ssh_keys import has_ssh_key_changed
@@ -21,9 +24,16 @@ def token_checks(disks: Disks, live: LiveConfig) -> list[DoctorCheck]:
 
 
 async def _examine_key(disks: Disks, live: LiveConfig) -> DoctorCheckResult:
-    auth = live.config.auth
-    has_changed = await disks.system.run(has_ssh_key_changed, auth, os.environ)
-    return DoctorCheckResult(check_signing_key(str(auth.ssh_key), has_changed=has_changed))
+    return DoctorCheckResult(await disks.system.run(_check_key, live.config))
+
+
+def _check_key(config: Config) -> list[Finding]:
+    path = str(config.auth.ssh_key)
+    try:
+        has_changed = has_ssh_key_changed(config.auth, os.environ, config.cite(SSH_KEY))
+    except Unavailable as err:
+        return [unusable_ssh_key(path, err.message)]
+    return check_signing_key(path, has_changed=has_changed)
 
 
 def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:

@@ -87,9 +87,12 @@ def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
 class JwtMaker:
     """Makes tokens with the SSH key in `path`. Reads the key for each token."""
 
-    def __init__(self, disks: Disks, path: Path, members: Callable[[], ClusterMembers], clock: Clock) -> None:
+    def __init__(
+        self, disks: Disks, path: Path, members: Callable[[], ClusterMembers], clock: Clock, origin: str = ""
+    ) -> None:
         self._disks = disks
         self._path = path
+        self._origin = origin
         self._members = members
         self._clock = clock
 
@@ -101,7 +104,7 @@ class JwtMaker:
     def _make(
         self, subject: str, permissions: Collection[str], lifespan: timedelta, members: ClusterMembers, now: datetime
     ) -> IssuedToken:
-        signing = load_signing_key(self._path)
+        signing = load_signing_key(self._path, self._origin)
         _check_own_key(signing, members)
         issued = int(now.timestamp())
         payload: dict[str, Any] = {

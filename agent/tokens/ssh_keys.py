@@ -77,8 +77,8 @@ def signing_key_path(auth: AuthConfig, environ: Mapping[str, str]) -> Path:
     return auth.ssh_key
 
 
-def load_signing_key(path: Path) -> SigningKey:
-    """Load this head's private key. Raises Unavailable with the reason. Blocks."""
+def load_signing_key(path: Path, origin: str = "") -> SigningKey:
+    """Load this head's private key. `origin` is from `Config.cite`. Raises Unavailable with the reason. Blocks."""
     try:
         raw = path.read_bytes()
     except FileNotFoundError as err:
@@ -86,28 +86,33 @@ def load_signing_key(path: Path) -> SigningKey:
     except OSError as err:
         raise Unavailable(f"cannot sign tokens: {path} cannot be read: {err.strerror}", code="ssh-key") from err
     try:
-        key = _parse_private_key(raw)
-        public = _format_public_key(key)
-        algorithm = parse_verification_key(public).algorithm
+        return parse_signing_key(raw)
     except UnusableKey as err:
-        raise Unavailable(f"cannot sign tokens: the SSH key of auth.ssh_key {err}", code="ssh-key") from err
-    return SigningKey(key, algorithm, public)
+        raise Unavailable(f"cannot sign tokens: the SSH key of auth.ssh_key{origin} {err}", code="ssh-key") from err
 
 
-def has_ssh_key_changed(auth: AuthConfig, environ: Mapping[str, str]) -> bool:
+def parse_signing_key(raw: bytes) -> SigningKey:
+    """Parse the content of a key's file. Raises UnusableKey."""
+    key = _parse_private_key(raw)
+    public = _format_public_key(key)
+    return SigningKey(key, parse_verification_key(public).algorithm, public)
+
+
+def has_ssh_key_changed(auth: AuthConfig, environ: Mapping[str, str], origin: str = "") -> bool:
     """Return whether auth.ssh_key now has another key than the one that signs. Blocks.
 
     The agent can only read the public key, in the file with the suffix .pub. False if it cannot read that file.
+    Raises Unavailable if the agent's key cannot sign.
     """
     try:
         path = signing_key_path(auth, environ)
-        if path.read_bytes().startswith(ABSENT_CREDENTIAL.encode()):
-            return auth.ssh_key.exists()
-        used = load_signing_key(path).ssh_public
+        if path.read_bytes().startswith(ABSENT_CREDENTIAL.encode()) and auth.ssh_key.exists():
+            return True
+        used = load_signing_key(path, origin).ssh_public
         if not auth.ssh_key.exists():
             return True
         return auth.ssh_key.with_name(f"{auth.ssh_key.name}.pub").read_text("ascii").split()[:2] != used.split()[:2]
-    except (OSError, UnicodeDecodeError, Unavailable):
+    except (OSError, UnicodeDecodeError):
         return False
 
 

@@ -154,8 +154,6 @@ exit $status
 %preun
 if [ $1 -eq 0 ]; then
     systemctl --no-reload disable --now %{name}.socket %{name}.service %{name}-etcd.service 2> /dev/null || :
-    # Not a %%ghost file: going back to a version without it would delete the values to copy.
-    rm -f /etc/%{name}/head-agent.auto.ini
 fi
 
 %postun
@@ -170,6 +168,8 @@ if [ $1 -eq 0 ]; then
             sed 's/%%%%/%%/g' | while read -r path; do rm -f "$path"; done
         rm -f /run/%{name}.sock
     fi
+    # head-agent.auto.ini itself stays with the configuration, so it is not a %%ghost file.
+    rm -f /etc/systemd/system/%{name}.service.d/head-agent.auto.ini.bak
     for unit in %{name}.service %{name}.socket %{name}-etcd.service %{name}-etcd-copy.service; do
         rm -f /etc/systemd/system/$unit.d/50-config.conf
         rmdir --ignore-fail-on-non-empty /etc/systemd/system/$unit.d 2> /dev/null || :

@@ -28,13 +28,18 @@ UNIT = pip_files.UNITS / SERVICE_UNIT
 AGENT_UID = 1234
 CONFIG = Path("/head-agent.ini")
 _PROGRAM = f"""
-import os, subprocess, sys
+import itertools, os, subprocess, sys
 from argparse import Namespace
 from pathlib import Path
-import argcomplete.shell_integration, encodings.utf_8_sig  # The chroot has no modules for a late import.
+# The chroot has no modules for a late import.
+import agent.tokens.ssh_keys, argcomplete.shell_integration, encodings.idna, encodings.utf_8_sig
 from agent.config import load
+from agent.config.editor import set_key
+from agent.config.sections import SECTIONS, keys
 from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.config.apply import apply_config
 from agent.ctl.commands.setup import config_draft, install, options as setup
+from agent.ctl.display.errors import CliError
 from agent.ctl.display.interaction import Display
 from agent.ctl.host import pip_setup, storage_directories
 

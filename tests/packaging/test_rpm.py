@@ -100,7 +100,8 @@ def test_the_rpm_from_its_installation_to_its_removal(
 
     rpm(head, "--erase", NAME)
     assert not head.path(SOCKET).exists()
-    assert not head.path(AUTO_CONFIG).exists()
+    assert "client_port = 22391" in head.path(AUTO_CONFIG).read_text()
+    assert head.path(f"{CONFIG}.rpmsave").read_text() == configured
     assert head.systemctl("list-units", "--all", "--no-legend", f"{NAME}*") == ""
     assert find_system_files(head) == ""
     assert head.run("find", "/usr/lib", "/usr/libexec", "-maxdepth", "1", "-name", NAME).stdout == ""

@@ -16,6 +16,7 @@ from agent.base.errors import Unavailable
 from agent.base.json_codec import JSON_ERRORS
 from agent.cluster.etcd_member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE
 from agent.config import Config
+from agent.config.auto_file import CLIENT_PORT
 from agent.tls.identity import HeadIdentity, https_url
 from agent.tls.key_files import CA_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
 
@@ -63,6 +64,8 @@ class LocalMember(Struct, frozen=True):
     peer_port: int
     state_directory: Path
     data_directory: Path
+    client_port_origin: str = ""
+    """From `Config.cite`."""
 
     @property
     def client_url(self) -> str:
@@ -99,7 +102,16 @@ def make_local_member(config: Config, identity: HeadIdentity, data_directory: Pa
         ipaddress.ip_address(host)
         host = identity.address
     ports, state = config.etcd, config.state.directory
-    return LocalMember(identity.uid, identity.address, host, ports.client_port, ports.peer_port, state, data_directory)
+    return LocalMember(
+        identity.uid,
+        identity.address,
+        host,
+        ports.client_port,
+        ports.peer_port,
+        state,
+        data_directory,
+        config.cite(CLIENT_PORT),
+    )
 
 
 def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | None = None) -> str:

@@ -177,12 +177,14 @@ class EtcdUnit:
 
     async def start_problem(self, member: LocalMember) -> Text | None:
         """Return why etcd could not open the ports of this member. None if it could."""
-        for key, port in (("client_port", member.client_port), ("peer_port", member.peer_port)):
+        ports = (("client_port", member.client_port, member.client_port_origin), ("peer_port", member.peer_port, ""))
+        for key, port, origin in ports:
             if await self._disks.system.run(is_port_taken, member.address, port):
                 return Message(
-                    "another program uses port {}, which etcd needs. To find it: `{}`. Stop it, or set another "
+                    "another program uses port {}{}, which etcd needs. To find it: `{}`. Stop it, or set another "
                     "[etcd] {}, run `{}` and restart the agent",
                     port,
+                    origin,
                     command("ss", "-ltnp", "sport", str(port), root=True),
                     key,
                     ctl("config", "apply", root=True),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from argparse import ArgumentParser
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
@@ -21,7 +22,7 @@ from agent.ctl.display.blocks import Line, Variant
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
 from agent.ctl.display.result import Result
 from agent.ctl.host.host_checks import run_host_checks
-from agent.ctl.host.host_findings import hung_agent_hint
+from agent.ctl.host.host_findings import check_host_name, hung_agent_hint
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,
     OPEN_FILES_CHECK,
@@ -113,11 +114,14 @@ def _collect_findings(arguments: Arguments, report: AgentReport, failure: CliErr
     on_host = []
     if not arguments.agent.head and not arguments.dev_directory:  # With --dev, it has no units and no system files.
         on_host = run_host_checks(arguments.agent.socket, arguments.config, report.version)
+        on_host += check_host_name(report.host_name, socket.gethostname())
     of_agent = report.findings
     if failure:
         of_agent = [_explain_failure(failure, on_host, arguments.dev_directory)]
     if any(finding.check == "configuration" for finding in on_host):  # Otherwise this user may not read it.
         of_agent = [finding for finding in of_agent if not _is_checked_on_host(finding)]
+    if any(finding.check == "SSH key" and finding.level is not Level.OK for finding in on_host):
+        of_agent = [finding for finding in of_agent if finding.cause != "ssh-key-unusable"]
     return sort_findings([*of_agent, *on_host])
 
 

@@ -16,6 +16,7 @@ from agent.base.dev_hint import suggest_dev
 from agent.base.installation import IS_PIP
 from agent.base.mounts import find_missing_mount
 from agent.config import Config, ConfigError, check_readable, load
+from agent.config.auto_file import SSH_KEY
 from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
 from agent.ctl.display.errors import CliError
 from agent.ctl.host import applied_config, host_findings, pip_files, pip_setup, storage_directories
@@ -49,7 +50,9 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
             findings.append(host_findings.missing_mount(mount))
         else:
             findings += host_findings.check_configuration(None, _pending_config_changes(config_path), config_path)
-        findings += host_findings.check_ssh_key(ssh_key_problem(config.auth.ssh_key), str(config.auth.ssh_key))
+        key = config.auth.ssh_key
+        with suppress(ImportError):  # `doctor` also works where the libraries are broken.
+            findings += host_findings.check_ssh_key(ssh_key_problem(key), str(key), config.cite(SSH_KEY))
     return findings + host_findings.check_clock_sync(synchronized=_clock_is_synchronized())
 
 
@@ -157,9 +160,13 @@ def ssh_key_problem(path: Path) -> str | None:
         return None if os.geteuid() else "permission denied"
     except OSError as err:
         return err.strerror
-    if b"PRIVATE KEY-----" in text:
-        return None
-    return "it is not a private key"
+    from agent.tokens.ssh_keys import UnusableKey, parse_signing_key
+
+    try:
+        parse_signing_key(text)
+    except UnusableKey as err:
+        return f"it {err}"
+    return None
 
 
 def _clock_is_synchronized() -> bool | None:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from agent.base.advice import Command, Message, Part, Text, command, ctl, systemctl
 from agent.base.mounts import MissingMount
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
-from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration
+from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration, unusable_ssh_key
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, warning
 
 UNITS = (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT, "polkit.service", "etcd.service")
@@ -199,16 +199,11 @@ def _check_polkit(polkit: Mapping[str, str]) -> Finding:
     return failed("polkit", "polkit.service", detail, todo, cause="polkit-unavailable", command=fix)
 
 
-def check_ssh_key(problem: str | None, path: str) -> list[Finding]:
-    """Check the SSH key that signs tokens. `problem` says why it cannot be used."""
+def check_ssh_key(problem: str | None, path: str, origin: str = "") -> list[Finding]:
+    """Check the SSH key that signs tokens. `problem` says why it cannot be used. `origin` is from `Config.cite`."""
     if problem is None:
         return [ok("SSH key", path, "it signs this head's tokens")]
-    todo = Message(
-        "set another key in [auth] ssh_key, or make host keys: `{}`. Then run `{}`",
-        command("ssh-keygen", "-A", root=True),
-        _RESTART,
-    )
-    return [failed("SSH key", path, f"cannot be used: {problem}", todo, cause="ssh-key-unusable")]
+    return [unusable_ssh_key(path, f"cannot be used{origin}: {problem}")]
 
 
 def check_clock_sync(*, synchronized: bool | None) -> list[Finding]:
@@ -231,6 +226,15 @@ def check_versions(running: str | None, installed: str) -> list[Finding]:
     detail = f"version {running} runs, and {installed} is installed"
     fix = _RESTART
     return [warning("version", SERVICE_UNIT, detail, Message("`{}`", fix), cause=Cause.RESTART_NEEDED, command=fix)]
+
+
+def check_host_name(of_agent: str | None, of_machine: str) -> list[Finding]:
+    """Check whether the agent has the machine's name. Its sandbox (ProtectHostname=) hides a change from it."""
+    if of_agent in (None, of_machine):
+        return []
+    detail = f"restart needed: this machine is now {of_machine}, but the agent still uses {of_agent}"
+    fix = _RESTART
+    return [warning("host name", THIS_HEAD, detail, Message("`{}`", fix), cause=Cause.RESTART_NEEDED, command=fix)]
 
 
 def check_pip_installation(prefix: str, setup: Command, *, is_current: bool, missing: Sequence[str]) -> list[Finding]:

@@ -15,8 +15,8 @@ from agent.base.addresses import has_listener
 from agent.base.mounts import find_missing_mount
 from agent.base.names import SERVICE_UNIT
 from agent.config import Config, system_files
-from agent.config.auto_file import CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
-from agent.config.loader import saved_uid
+from agent.config.auto_file import AUTO_BACKUP, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.loader import locate_auto, saved_uid
 from agent.ctl.display.output import print_warning
 from agent.ctl.host.host_checks import ssh_key_problem
 
@@ -46,8 +46,7 @@ def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callabl
     if HEAD_UID in stored:
         values[HEAD_UID] = saved_uid(config.state.directory) or stored[HEAD_UID]
     defaults = Config()
-    # The agent is not believed about its key: it could name any file of root.
-    ssh_key = system_files.read_ssh_key_path()
+    ssh_key = _find_key_in_use()
     port = _read_member_port(config.state.directory) or ask_for_port()
     for key, used, default in (
         (SSH_KEY, ssh_key, defaults.auth.ssh_key),
@@ -59,9 +58,42 @@ def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callabl
             values.pop(key, None)
         else:
             values[key] = used
-    has_lost_key = SSH_KEY in values and not file_presence.lexists(Path(values[SSH_KEY]))
-    if has_lost_key and file_presence.lexists(defaults.auth.ssh_key):
-        del values[SSH_KEY]
+    if SSH_KEY in values and (problem := ssh_key_problem(Path(values[SSH_KEY]))):
+        # The image of a machine has no host keys until its first boot.
+        has_keys = any(map(file_presence.lexists, (Path(values[SSH_KEY]), defaults.auth.ssh_key)))
+        if has_keys:
+            line = locate_auto(config.state.directory, SSH_KEY)
+            print_warning(f"{line}: ignoring [auth] ssh_key = {values.pop(SSH_KEY)}: {problem}")
+    return values
+
+
+def _find_key_in_use() -> str | None:
+    """Return the path of the key with which the agent signs, if that is known.
+
+    It comes from the drop-in. The agent is not believed: it could name any file of root.
+    """
+    path = system_files.read_ssh_key_path()
+    if path is None or ssh_key_problem(Path(path)):
+        return None
+    if not file_presence.lexists(AUTO_BACKUP):  # An earlier release wrote the drop-in, and may have stored nothing.
+        return path
+    # A command that failed may have written it.
+    is_loaded = file_presence.exists(_KEY_IN_USE) and _KEY_IN_USE.read_bytes() == Path(path).read_bytes()
+    return path if is_loaded else None
+
+
+def select_values_to_store(config: Config, in_use: AutoValues, of_site: AutoValues) -> dict[str, str]:
+    """Return the values in use, overridden by those of the site's file with which this head can work."""
+    values = dict(in_use)
+    if CLIENT_PORT in of_site:
+        values[CLIENT_PORT] = of_site[CLIENT_PORT]
+    if SSH_KEY in of_site and not ssh_key_problem(Path(of_site[SSH_KEY])):
+        values[SSH_KEY] = of_site[SSH_KEY]
+    uid = saved_uid(config.state.directory) or config.head.uid
+    if uid in (in_use.get(HEAD_UID), of_site.get(HEAD_UID)):
+        values[HEAD_UID] = uid
+    else:
+        values.pop(HEAD_UID, None)
     return values
 
 

@@ -16,6 +16,7 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.installation import DATA, PACKAGE
 from agent.config import system_files
+from agent.config.auto_file import AUTO_BACKUP
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
@@ -89,7 +90,8 @@ def remove(socket: Path) -> list[Path]:
         _remove_files(path for path in {socket, Path(f"/run/{AGENT_UNIT}.sock")} if path.is_socket())
         shutil.rmtree(f"/run/{AGENT_UNIT}", ignore_errors=True)
     _try("systemctl", "disable", "--quiet", "--no-reload", SOCKET_UNIT, SERVICE_UNIT)
-    files = [*filter(os.path.lexists, (system_files.POLKIT_RULE, *system_files.DROP_INS)), *pip_files.read_written()]
+    generated = (system_files.POLKIT_RULE, *system_files.DROP_INS, AUTO_BACKUP)
+    files = [*filter(os.path.lexists, generated), *pip_files.read_written()]
     _remove_files(files)
     for drop_in in system_files.DROP_INS:
         with suppress(OSError):  # It has drop-ins of the administrator.

@@ -15,6 +15,7 @@ from agent.base.formatting import join_some
 from agent.base.mounts import find_missing_mount
 from agent.boot.layout import list_directory
 from agent.config import Config, StateConfig
+from agent.config.auto_file import HEAD_UID
 from agent.config.loader import saved_uid
 from agent.config.read_permission import closed_parent, sandbox_problem
 from agent.config.system_files import AGENT_USER
@@ -126,8 +127,9 @@ def _find_state_problems(config: Config) -> list[Text]:
         return [Message("the state directory cannot be used: {}", mount.problem)]
     if (uid := saved_uid(state)) not in ("", config.head.uid):
         return [
-            f"the uid has changed to {config.head.uid}, but a head must keep its uid. Set [head] uid = {uid}. If this "
-            f"machine is a copy of that head, remove all files in {state} instead, and restart the agent"
+            f"the uid has changed to {config.head.uid}{config.cite(HEAD_UID)}, but a head must keep its uid. Set "
+            f"[head] uid = {uid}. If this machine is a copy of that head, remove all files in {state} instead, and "
+            "restart the agent"
         ]
     for directory, names, files in os.walk(state):
         here = Path(directory)

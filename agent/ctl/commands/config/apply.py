@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.ctl.commands.config import views
-from agent.ctl.commands.config.generated_files import write_files
+from agent.ctl.commands.config.generated_files import remember_site_values, write_files
 from agent.ctl.commands.config.results import AppliedConfig
 from agent.ctl.commands.config.running_agent import find_fix, find_pending, find_values_in_use
 from agent.ctl.commands.shared.options import Arguments
@@ -22,6 +22,7 @@ def apply_config(arguments: Arguments) -> Result[AppliedConfig]:
     auto = find_values_in_use(arguments.agent, load_config(path))
     config = load_config(path, auto)
     written = write_files(path, config, auto)
+    remember_site_values(path, config, auto, written.done)
     problems = storage_directories.find_problems(config)
     pending = find_pending(arguments.agent, written.units, has_new_code=written.has_new_code)
     fixes = [find_fix(finding) or finding.advice for finding in pending]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,12 +16,13 @@ from agent.base.errors import Unavailable
 from agent.base.forms import FormError
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, system_files
-from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues, render_auto
+from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, AutoValues, render_auto
 from agent.config.loader import find_auto_keys, read_auto, read_text
 from agent.ctl.display.errors import CliError, after_changes
 from agent.ctl.host import pip_setup, storage_directories
 from agent.ctl.host.applied_config import find_differences, primary_unit_names
 from agent.ctl.host.command_journal import CommandJournal
+from agent.ctl.host.host_settings import select_values_to_store
 
 log = CommandJournal()
 
@@ -48,12 +51,10 @@ def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenF
     `config` was loaded from `config_path` and `auto`.
     """
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
-    uid = config.head.uid
-    done: list[str] = []
-    try:
-        done += _write_auto_file(config_path, config, auto)
+    with _audit_changes(config) as done:
         # The directories come before the drop-ins, which name the group of the store.
         done += storage_directories.create_directories(config)
+        done += _store_chosen_values(config_path, config, auto)
         changed = find_differences(config)
         group = system_files.store_group_id(config.files.root)
         files = system_files.render(config, group, primary_unit_names(config))
@@ -62,6 +63,31 @@ def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenF
             done.append(f"Wrote {path}")
         taken_over = [] if IS_PIP else pip_setup.give_way()
         done += taken_over
+    if changed.keys() & system_files.DROP_INS:
+        _reload_units()
+    units = [unit for path, unit in _DROP_IN_UNITS.items() if path in changed]
+    return WrittenFiles(done, units, has_new_code=bool(taken_over))
+
+
+def remember_site_values(config_path: Path, config: Config, auto: AutoValues, done: list[str]) -> None:
+    """Copy the site's values to head-agent.auto.ini, so that they stay if their keys disappear. Raises CliError.
+
+    This is the last step of a command, so one that fails remembers nothing. Adds its changes to `done`.
+    """
+    with after_changes(done), _audit_changes(config) as changes:
+        of_site = find_auto_keys(config_path, read_text(config_path))
+        written = _write_auto_file(select_values_to_store(config, auto, of_site))
+        changes += [line for line in written if line not in done]
+    done += changes
+
+
+@contextmanager
+def _audit_changes(config: Config) -> Iterator[list[str]]:
+    """Yield a list for the changes, and log them with the outcome. Raises CliError."""
+    uid = config.head.uid
+    done: list[str] = []
+    try:
+        yield done
     except (OSError, LookupError, CliError, ConfigError, FormError) as err:
         why = _explain_failure(err)
         log.warning("Configuration not applied", audit=1, result="failed", head_uid=uid, reason=str(why), done=done)
@@ -69,10 +95,6 @@ def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenF
             raise CliError(Message("cannot apply the configuration: {}", why)) from err
     if done:
         log.info("Configuration applied", audit=1, result="done", head_uid=uid, done=done)
-    if changed.keys() & system_files.DROP_INS:
-        _reload_units()
-    units = [unit for path, unit in _DROP_IN_UNITS.items() if path in changed]
-    return WrittenFiles(done, units, has_new_code=bool(taken_over))
 
 
 def replace_file(path: Path, text: str) -> None:
@@ -100,15 +122,24 @@ def _explain_failure(err: Exception) -> Message:
     return Message.of(err)
 
 
-def _write_auto_file(config_path: Path, config: Config, auto: AutoValues) -> list[str]:
-    """Store the site's values of these keys too, so that they stay if the keys disappear. Returns the changes."""
-    values = {**auto, **find_auto_keys(config_path, read_text(config_path))}
-    if values.get(HEAD_UID) != config.head.uid:
-        values.pop(HEAD_UID, None)
-    if values == read_auto():
-        return []
-    replace_file(AUTO_PATH, render_auto(values))
-    return [f"Wrote {AUTO_PATH}"]
+def _store_chosen_values(config_path: Path, config: Config, auto: AutoValues) -> list[str]:
+    """Store the values that the agent needs for its start. What is stored for the site's own keys does not change."""
+    of_site = find_auto_keys(config_path, read_text(config_path))
+    unchanged = {key: value for key, value in read_auto(config.state.directory).items() if key in of_site}
+    return _write_auto_file(select_values_to_store(config, {**auto, **unchanged}, of_site={}))
+
+
+def _write_auto_file(values: AutoValues) -> list[str]:
+    """Store the values, and their backup. Returns the changes."""
+    text = render_auto(values)
+    stale = []
+    if find_auto_keys(AUTO_PATH, read_text(AUTO_PATH)) != values:
+        stale.append(AUTO_PATH)
+    if read_text(AUTO_BACKUP) != text:
+        stale.append(AUTO_BACKUP)
+    for path in stale:
+        replace_file(path, text)
+    return [f"Wrote {path}" for path in stale]
 
 
 @after_changes()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,13 +18,14 @@ from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.shared.findings import request_report
 from agent.ctl.display.errors import CliError
 from agent.ctl.host import host_settings
+from agent.ctl.host.host_findings import check_host_name
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 
 def find_values_in_use(agent: AgentEndpoint, config: Config) -> dict[str, str]:
     """Return the values that stay for the keys of head-agent.auto.ini, unless the site sets them. Raises CliError."""
     try:
-        stored = read_auto()
+        stored = read_auto(config.state.directory)
     except ConfigError as err:
         raise CliError(err.message) from None
     return host_settings.find_values_in_use(config, stored, partial(_ask_for_client_port, agent))
@@ -48,8 +50,9 @@ def find_pending(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_
     with suppress(CliError):
         report = request_report(agent, "ask what the agent uses")
         findings = [finding for finding in report.findings if finding.check == "configuration"]
-        # The agent does not notice that its units run another installation now.
-        is_enough = not has_new_code or any(finding.cause == Cause.RESTART_NEEDED for finding in findings)
+        # The agent notices neither that its units run another installation now, nor a new host name.
+        is_outdated = has_new_code or check_host_name(report.host_name, socket.gethostname())
+        is_enough = not is_outdated or any(finding.cause == Cause.RESTART_NEEDED for finding in findings)
         if findings and report.version == __version__ and is_enough:
             return [finding for finding in findings if finding.level is not Level.OK]
     command = system_files.restart_command([system_files.SERVICE_UNIT, *filter(is_active, changed_units)])

@@ -62,6 +62,8 @@ def draft_config(arguments: Arguments) -> ConfigDraft:
     if not has_run and (arguments.uid or not file_presence.exists(path)):
         auto.pop(HEAD_UID, None)  # The machine was reset, or is a clone.
     text, auto = _edit_config(arguments, path, before, auto)
+    if arguments.uid and not has_run:
+        auto.pop(HEAD_UID, None)  # It is a value of the site's file now.
     edited = _parse_config(path, text, auto)
     chosen = host_settings.choose_settings(edited)
     auto |= {f"{setting.section}.{setting.key}": setting.value for setting in chosen}

@@ -14,7 +14,7 @@ from agent.base.installation import IS_PIP
 from agent.config import Config, system_files
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.voter_wait import wait_for_other_voters
-from agent.ctl.commands.config.generated_files import WrittenFiles, replace_file, write_files
+from agent.ctl.commands.config.generated_files import WrittenFiles, remember_site_values, replace_file, write_files
 from agent.ctl.commands.config.running_agent import find_fix, find_pending, is_active
 from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.commands.setup import views
@@ -48,10 +48,13 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
     written = _write_system_files(draft, config, done)
     _enable_agent(done)
     if not system_files.is_booted():
+        remember_site_values(draft.path, config, draft.auto, done)
         setup = Setup(done, config, draft.kept)
         return Result(setup, views.prepared, json=_to_json(setup), changed=bool(done))
     _start_agent(arguments.agent, written, done)
     doctor = run_doctor(arguments)
+    if doctor.value.has_answered:
+        remember_site_values(draft.path, config, draft.auto, done)
     setup = Setup(done, config, draft.kept, doctor.value.findings)
     # The setup succeeded if the agent answers, even if the head has other problems.
     status = ExitStatus.OK if doctor.value.has_answered else doctor.exit_status

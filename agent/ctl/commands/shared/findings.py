@@ -22,12 +22,13 @@ class AgentReport(NamedTuple):
     uid: str | None
     version: str | None
     findings: list[Finding]
+    host_name: str | None = None
 
 
 def request_report(agent: AgentEndpoint, doing: str) -> AgentReport:
     """Ask the agent for its findings. Raises CliError."""
     report = get_doctor_report(agent, doing)
-    return AgentReport(report.get("uid"), report.get("version"), read_findings(report))
+    return AgentReport(report.get("uid"), report.get("version"), read_findings(report), report.get("host_name"))
 
 
 def read_findings(report: Mapping[str, Any]) -> list[Finding]:
