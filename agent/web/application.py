@@ -39,6 +39,7 @@ log = structlog.get_logger()
 
 _SERVER_HEADER = "clusterware-head-agent"
 _REQUEST_ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_STATUSES_WITHOUT_BODY = (HTTPStatus.SWITCHING_PROTOCOLS, HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 _EXPECT_REFUSED = "this agent does not support this Expect header. Leave it out"
 _BAD_HTTP = "the request is not valid HTTP. A header may have 128 lines of 8190 bytes each, and 32768 bytes in total"
 
@@ -219,6 +220,10 @@ class ApiApplication:
             # aiohttp has already set the length of its own text.
             request.writer.length = refused.content_length
             response.headers["Content-Length"] = str(refused.content_length)
+        if _is_close_delimited(request, response):
+            # aiohttp would keep the connection open for an HTTP/1.0 client that asks for keep-alive.
+            response.force_close()
+            response.headers["Connection"] = "close"
         self._add_headers(request, response)
 
     def _add_headers(self, request: web.BaseRequest, response: web.StreamResponse) -> None:
@@ -244,6 +249,13 @@ class ApiApplication:
 
 async def _unreachable_handler(_: web.Request) -> web.StreamResponse:
     raise AssertionError("the middleware answers every request")
+
+
+def _is_close_delimited(request: web.BaseRequest, response: web.StreamResponse) -> bool:
+    """Return whether only the close of the connection can mark the end of the body (RFC 9112, 6.3)."""
+    if request.method == "HEAD" or response.status in _STATUSES_WITHOUT_BODY:
+        return False
+    return "Content-Length" not in response.headers and "Transfer-Encoding" not in response.headers
 
 
 def _check_http_version(request: web.BaseRequest) -> None:
