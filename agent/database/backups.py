@@ -60,13 +60,13 @@ class BackupManager:
         self._daily_lock = asyncio.Lock()
 
     @asynccontextmanager
-    async def exclusive(self, work: str, reason: str | None = None) -> AsyncIterator[Claim]:
+    async def exclusive(self, work: str, reason: str | None = None, data: object = None) -> AsyncIterator[Claim]:
         """Do `work`, such as "restore a backup", in the block. Raises Conflict (`busy`) during other such work.
 
         Nobody can foresee the daily backup, so `work` waits for it. Raises DiskHangs if that would never end.
-        `reason` is that of `Exclusion.claim`. Work that ends with a restart of the agent keeps the claim.
+        `reason` and `data` go to `Exclusion.claim`. Work that ends with a restart of the agent keeps the claim.
         """
-        with self._exclusion.claim(work, reason) as claim:
+        with self._exclusion.claim(work, reason, data) as claim:
             async with self._disks.backup.unless_hanging(), self._daily_lock:
                 pass  # No other daily backup begins during the claim.
             yield claim

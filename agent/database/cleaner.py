@@ -115,7 +115,10 @@ class DatabaseCleaner:
         nothing has changed. After other errors, such as `no-backup` or `lock-lost`, `data` has the actions that were
         performed, and another clean does the rest.
         """
-        async with self._backups.exclusive(_WORK), self._maintenance_lock.hold(_WORK, frees_space=True) as lock:
+        async with (
+            self._backups.exclusive(_WORK, data=self._maintenance_lock.describe(_WORK)),
+            self._maintenance_lock.hold(_WORK, frees_space=True) as lock,
+        ):
             plan = await self.plan()
             if expected is not None and expected != plan.plan:
                 reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"

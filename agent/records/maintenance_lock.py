@@ -170,7 +170,7 @@ class MaintenanceLock:
     async def acquire(self, work: str, *, frees_space: bool = False) -> RenewableLock:
         """Take the lock for `work`, such as "clean the database". Raises Conflict (`busy`) or Unavailable."""
         self.check_quorum(work)
-        lock = LockRecord(work, self._self_uid, self._run_id, rfc3339(self._clock.now()))
+        lock = self._new_record(work)
         if self._store.backend == "sqlite":
             return RenewableLock(self._store, lock)
         # The record cannot tell two requests of one agent apart: the second would take it for a leftover.
@@ -178,6 +178,14 @@ class MaintenanceLock:
             token = await self._write_record(lock, frees_space=frees_space)
             claim.keep()
         return RenewableLock(self._store, lock, token, claim, frees_space=frees_space)
+
+    def describe(self, work: str) -> dict[str, str]:
+        """Return the `data` of a `busy` error for work that this head begins now, also under another lock."""
+        _, data = _describe_holder(self._new_record(work))
+        return data
+
+    def _new_record(self, work: str) -> LockRecord:
+        return LockRecord(work, self._self_uid, self._run_id, rfc3339(self._clock.now()))
 
     async def _write_record(self, lock: LockRecord, *, frees_space: bool) -> int:
         """Write the lock's record, and return the fencing token."""

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 
 from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.wait_budget import WaitBudget
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
 from agent.files.wire import StoredFile
+from agent.images.wire import ImageUsage, PruneResult
 from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import ctl, files
 from tests.support.ctl.scripted_agent import Answers, Envelope, in_turn, ok, refused, scripted
@@ -28,6 +31,8 @@ BUSY = refused(409, "another head holds the lock", "busy")
 PLAN_CHANGED = refused(409, "the plan has changed", "plan-changed")
 NOTICE = "Waiting for"
 A, B, C = (StoredFile(name, "other", 1, "then", "unreferenced") for name in "abc")
+UIDS = ("a" * 32, "b" * 32)
+HOLDER = {"holder": UIDS[1], "work": "prune images", "since": "2026-11-24T03:00:00Z"}
 CLEANED = ok(CleanResult("", [], [], {}, [], [], None))
 
 
@@ -126,3 +131,70 @@ def test_the_other_heads_are_asked_afresh_after_a_wait() -> None:
     wait = CleanupWait(AgentEndpoint("/nonexistent", question="before"))
     assert wait.send(lambda agent: agent.question) == "before"
     assert wait.send(refuse, retry=lambda agent: agent.question) is None
+
+
+def busy_agent(refusal: Envelope = BUSY) -> Answers:
+    return {
+        "GET /heads": ok({uid: {} for uid in UIDS}, meta={"self": UIDS[0]}),
+        DRY_RUN: files([A]),
+        PLAN_CLEAN: clean_plan("a"),
+        **dict.fromkeys((REMOVE_PLANNED, REMOVE_ALL, CLEAN), refusal),
+    }
+
+
+@pytest.mark.parametrize("words", ["files rm", "database clean"])
+@pytest.mark.parametrize("heads", ["", f"--head {UIDS[1]}", "--all-heads"])
+@pytest.mark.parametrize(("duration", "seconds"), [("0", 0), ("0.1", 0.1), ("90s", 90)])
+def test_the_lock_timeout_limits_the_wait_of_the_whole_command(
+    tmp_path: Path, words: str, heads: str, duration: str, seconds: float
+) -> None:
+    with scripted(tmp_path, busy_agent()) as agent:
+        done = ctl(agent.socket, *words.split(), *heads.split(), "--yes", "--json", "--lock-timeout", duration)
+    assert (done.returncode, done.stderr.count(NOTICE)) == (ExitStatus.FAILED, bool(seconds))
+    assert done.stdout.count('"busy"') == (len(UIDS) if heads == "--all-heads" else 1)
+    assert time.monotonic() == pytest.approx(seconds)  # The virtual clock: the sum of the sleeps.
+
+
+def test_by_default_each_head_has_an_hour_whatever_the_request_timeout(tmp_path: Path) -> None:
+    with scripted(tmp_path, busy_agent()) as agent:
+        ctl(agent.socket, "database", "clean", "--yes", "--all-heads", "--timeout", "30")
+    assert time.monotonic() == pytest.approx(3600 * len(UIDS))
+
+
+@pytest.mark.parametrize(("code", "requests"), [("unknown-parameter", 1), ("invalid", 0)])
+def test_a_prune_is_repeated_only_for_an_agent_without_nowait(tmp_path: Path, code: str, requests: int) -> None:
+    image = ImageUsage(
+        uid="i", name="i", source="agent", revision=1, filename=None, size=None, modified=None, frozen=False, used_by=[]
+    )
+    answers: Answers = {
+        "POST /images/prune?dry_run=1": ok(PruneResult([image], 0, [], 0, 0, None, 0, 0)),
+        "POST /images/prune?nowait=1": refused(422, "no", code),
+        "POST /images/prune": BUSY,
+    }
+    with scripted(tmp_path, answers) as agent:
+        ctl(agent.socket, "images", "prune", "--older-than", "0", "--yes", "--lock-timeout", "0")
+    assert agent.routes.count("POST /images/prune") == requests
+
+
+def test_the_work_of_the_command_does_not_count_as_waiting() -> None:
+    budget = WaitBudget(5)
+    CleanupWait(AgentEndpoint("/nonexistent"), budget).send(lambda _agent: time.sleep(60))
+    assert budget.seconds == 5
+
+
+@pytest.mark.parametrize(
+    ("data", "said"),
+    [
+        (HOLDER, f"head {UIDS[1]} to prune images, which it began at 2026-11-24T03:00:00Z"),
+        (None, "a backup runs"),
+        ([], "a backup runs"),
+        (HOLDER | {"since": 7}, "a backup runs"),
+    ],
+    ids=["holder", "no data", "a list", "malformed"],
+)
+def test_the_notice_names_the_other_work(tmp_path: Path, data: object, said: str) -> None:
+    with scripted(tmp_path, busy_agent(refused(409, "a backup runs", "busy", data=data))) as agent:
+        done = ctl(agent.socket, "files", "rm", "--yes", "--lock-timeout", "5")
+    (notice,) = (line for line in done.stderr.splitlines() if NOTICE in line)
+    assert said in notice
+    assert "5 s" in notice

@@ -154,7 +154,7 @@ LIMITS = {
     ),
     "one search: memory of the agent, and processor time": (budget.MAX_MEMORY, budget.MAX_PROCESSOR_TIME),
     "files below `[files] unsearched` that a scan lists": MAX_UNSEARCHED_FILES,
-    "wait of `files rm`, `images prune` or `database clean` for another cleanup": cleanup_wait.MAX_WAIT,
+    "wait of `files rm`, `images prune` or `database clean` for another cleanup": cleanup_wait.DEFAULT_WAIT,
     "kept files whose sizes `files unused` adds up": MAX_MEASURED,
 }
 """The numbers of each row, by its first cell."""

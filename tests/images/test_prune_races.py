@@ -15,6 +15,7 @@ from agent.images.prune.pruner import Pruner
 from agent.images.usage.service import UsageService
 from agent.images.wire import PruneResult
 from agent.records.record import Kind
+from agent.records.record_store import Put
 from tests.support.agents.image_site import ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.maintenance_lock import make_lock
@@ -165,6 +166,33 @@ async def test_a_prune_and_an_undo_wait_for_a_running_prune(site: ImageSite, rec
     await prune(pruner)
     second, undo = await asyncio.gather(*waiting, return_exceptions=True)
     assert (type(second), type(undo)) == (PruneResult, NotFound)
+
+
+@pytest.mark.parametrize(
+    ("words", "work"),
+    [
+        ("images prune --older-than 0", "prune images"),
+        ("files rm --force", "remove unused files"),
+        ("database clean", "clean the database"),
+    ],
+)
+async def test_the_lock_timeout_ends_the_wait_for_the_same_command_on_the_same_head(
+    site: ImageSite, records: InterleavedStore, words: str, work: str
+) -> None:
+    (site.store / "stray").write_text("x")
+    await records.commit(Put(Kind.VERDICT, "f" * 32, {"state": "down"}))
+    await site.data("GET", "/head/files/unused")
+    await site.wait(86400)
+    overlapping = []
+
+    async def run_again() -> None:
+        overlapping.append(await site.ctl(*words.split(), "--yes", "--lock-timeout", "0.1", "--timeout", "10"))
+
+    records.race("after commit", Kind.LOCK, run_again)
+    first = await site.ctl(*words.split(), "--yes")
+    (second,) = overlapping
+    assert (first.returncode, second.returncode) == (0, 1), (first, second)
+    assert f"Waiting for head {site.uid} to {work}, which it began at 2" in second.stderr
 
 
 async def test_the_undo_does_not_overwrite_an_image_that_has_just_returned(

@@ -70,7 +70,7 @@ EXAMPLES = {
     "heads maintenance": ["cw-headctl heads maintenance head2 --for 4h", "cw-headctl heads maintenance head2 --end"],
     "heads evict": ["cw-headctl heads evict head2", "cw-headctl heads evict --down --dry-run"],
     "database": ["cw-headctl database", "cw-headctl database backup"],
-    "database clean": ["cw-headctl database clean --dry-run"],
+    "database clean": ["cw-headctl database clean --dry-run", "cw-headctl database clean --yes --lock-timeout 5min"],
     "database check": ["cw-headctl database check"],
     "database backups": ["cw-headctl database backups"],
     "database backup": ["cw-headctl database backup"],

@@ -7,60 +7,74 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypeVar
 
+from agent.base.advice import Message, head, moment
 from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.wait_budget import WaitBudget
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
 
 T = TypeVar("T")
 
-MAX_WAIT = 3600.0
-"""Seconds from the first refusal. If the 15 heads of the largest cluster start together, each has four minutes."""
+DEFAULT_WAIT = 3600.0
+"""Seconds on each head. If the 15 heads of the largest cluster start together, each has four minutes."""
 _FIRST_DELAY = 0.5
 _MAX_DELAY = 15.0
 """Seconds between two attempts. Each refusal is a line in the journal."""
 
 
 class CleanupWait:
-    """The wait of one command on one head. All its requests share the deadline and the notice."""
+    """The wait of one command on one head. All its requests share the budget and the notice."""
 
-    def __init__(self, agent: AgentEndpoint) -> None:
+    def __init__(self, agent: AgentEndpoint, budget: WaitBudget | None = None) -> None:
         self._agent = agent
-        self._deadline: float | None = None
+        self._budget = budget or WaitBudget(DEFAULT_WAIT)
         self._delay = _FIRST_DELAY
-
-    @property
-    def has_waited(self) -> bool:
-        """Whether a request was refused as `busy`."""
-        return self._deadline is not None
+        self.has_waited = False
 
     def send(self, attempt: Callable[[AgentEndpoint], T], *, retry: Callable[[AgentEndpoint], T] | None = None) -> T:
         """Repeat a request while the agent is busy. After a refusal, `retry` replaces it. Raises the last CliError.
 
         The request itself is the poll: the agent refuses it before it searches or changes anything.
         """
+        deadline = time.monotonic() + self._budget.seconds
         while True:
             try:
                 return attempt(self._agent)
             except CliError as err:
-                if err.code != "busy" or self._has_expired():
+                if err.code != "busy" or self._budget.seconds <= 0:
                     raise
-            if not self.has_waited:
-                self._begin()
-            self._back_off()
+                if not self.has_waited:
+                    self._begin(err)
+            self._back_off(deadline)
             attempt = retry or attempt
 
-    def _has_expired(self) -> bool:
-        return self._deadline is not None and time.monotonic() >= self._deadline
-
-    def _begin(self) -> None:
-        self._deadline = time.monotonic() + MAX_WAIT
+    def _begin(self, refusal: CliError) -> None:
+        self.has_waited = True
         # With the question of --all-heads, the other heads could report their references from before the wait.
         self._agent = replace(self._agent, question=None)
-        eprint(f"Waiting for another cleanup or maintenance task to end, at most {MAX_WAIT / 60:g} min.")
+        eprint(_describe_wait(refusal, self._budget.seconds))
 
-    def _back_off(self) -> None:
+    def _back_off(self, deadline: float) -> None:
         import random  # A command that does not wait starts without it.
 
+        remaining = max(deadline - time.monotonic(), 0)
         # Without jitter, heads with the same timer would collide again at each attempt.
-        time.sleep(self._delay * random.uniform(0.5, 1.0))
+        pause = min(self._delay * random.uniform(0.5, 1.0), remaining)
+        time.sleep(pause)
+        self._budget.seconds = remaining - pause
         self._delay = min(2 * self._delay, _MAX_DELAY)
+
+
+def _describe_wait(refusal: CliError, seconds: float) -> Message:
+    limit = f"{round(seconds, 1):g} s" if seconds % 60 else f"{seconds / 60:g} min"
+    match refusal.data:
+        case {"holder": str(holder), "work": str(work), "since": str(since)}:
+            return Message(
+                "Waiting for {} to {}, which it began {}. This command waits at most {}.",
+                head(holder, "head "),
+                work,
+                moment(since, "at "),
+                limit,
+            )
+        case _:  # Work that does not take the cluster's lock, such as a backup.
+            return Message("Waiting for another task to end, at most {}. The agent says: {}", limit, refusal.reason)

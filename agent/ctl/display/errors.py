@@ -43,6 +43,8 @@ class CliError(Exception):
         self.http_status = http_status
         self.code = code
         """The code of the agent's error."""
+        self.data: object = None
+        """The undecoded `data` of the agent's error `busy`."""
         self.exit_status = exit_status
         self.changed = False
         """Whether the command changed something before it failed."""

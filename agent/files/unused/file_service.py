@@ -160,9 +160,10 @@ class FileService:
             search = await self._search(filenames, modified or {}, overrule=overrule)
             refusal = None if force else _safety_refusal(search)
             return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
-        with self._removals.claim("remove unused files"):
+        work = "remove unused files"
+        with self._removals.claim(work, data=self._maintenance_lock.describe(work)):
             try:
-                async with self._maintenance_lock.hold("remove unused files") as lock:
+                async with self._maintenance_lock.hold(work) as lock:
                     await self._store.prepare_removal()
                     await self._maintenance_lock.settle_commits()  # The search keeps the files of unsettled ones.
                     search = await self._search(filenames, modified or {}, overrule=overrule)

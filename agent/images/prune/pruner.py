@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 
@@ -14,6 +14,7 @@ from msgspec.structs import asdict, replace
 from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
+from agent.base.exclusion import Exclusion
 from agent.config import LiveConfig
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.files.batches import split_into_rounds
@@ -77,21 +78,27 @@ class Pruner:
         self._pruned = pruned
         self._live = live
         self._lock = asyncio.Lock()
+        self._running = Exclusion()
 
-    async def prune(self, older_than: float, shown: Mapping[str, int] | None, *, dry_run: bool) -> PruneResult:
+    async def prune(
+        self, older_than: float, shown: Mapping[str, int] | None, *, dry_run: bool, nowait: bool = False
+    ) -> PruneResult:
         """Delete the images that have been unused for `older_than` seconds. With `shown`, delete no others.
 
         Raises Conflict (`busy`). An error in or after a deletion has the code `partly-pruned`, and names the undo.
+        It waits for another prune or an undo on this head, unless `nowait` is set.
         """
         if dry_run:
             self._maintenance_lock.check_quorum("prune images")
             return await self._prune(older_than, shown, None)
-        async with self._lock, self._maintenance_lock.hold("prune images") as lock:
+        if nowait:
+            self._running.check_free("prune images")
+        async with self._serialize("prune images"), self._maintenance_lock.hold("prune images") as lock:
             return await self._prune(older_than, shown, lock)
 
     async def restore(self, prune: str) -> UndoResult:
         """Add the images that a prune has deleted, and take their files out of the trash. Changes no other record."""
-        async with self._lock:
+        async with self._serialize("restore images"):
             self._maintenance_lock.check_quorum("restore images")
             records = await self._disks.state.attempt("read the pruned records", partial(self._pruned.read, prune))
             absent = [record for record in records if await self._store.get(Kind.IMAGE, record.uid) is None]
@@ -118,6 +125,13 @@ class Pruner:
         records = await self._store.list_records(Kind.IMAGE)
         search = await self._references.search(_list_contents(records))
         return await asyncio.to_thread(_need_reasons, records, search)
+
+    @asynccontextmanager
+    async def _serialize(self, work: str) -> AsyncIterator[None]:
+        """Wait for this head's other prunes and undos. The claim names the work to a request that does not wait."""
+        async with self._lock:
+            with self._running.claim(work, data=self._maintenance_lock.describe(work)):
+                yield
 
     async def _prune(
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None

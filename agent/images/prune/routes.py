@@ -15,12 +15,12 @@ from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 
-@Route(PRUNE, RouteAccess.TOKEN, "ImagesWrite", flags=("dry_run",))
+@Route(PRUNE, RouteAccess.TOKEN, "ImagesWrite", flags=("dry_run", "nowait"))
 async def prune_images(request: RequestContext, pruner: Pruner) -> Result[PruneResult]:
     """Delete the images that have been unused for `older_than`, but not their files. With `images`, only those."""
     body = await request.body_as(PRUNE.body)
     older_than = parse_duration("older_than", body.older_than, duration())
-    result = await pruner.prune(older_than, body.images, dry_run=request.flag("dry_run"))
+    result = await pruner.prune(older_than, body.images, dry_run=request.flag("dry_run"), nowait=request.flag("nowait"))
     request.audit_fields |= {"images": len(result.images), "prune": result.prune}
     request.record_outcome(changed=result.prune is not None, kept=len(result.kept))
     return Result(result)

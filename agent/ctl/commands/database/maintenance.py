@@ -47,19 +47,19 @@ def clean_database(arguments: Arguments) -> Result[CleanPlan] | Result[CleanResu
     if arguments.dry_run:
         return shown
     arguments.display.confirm(_CLEAN, shown)
+    wait = CleanupWait(arguments.agent, arguments.lock_timeout)
     if arguments.yes:
-        reply = _clean_unattended(arguments.agent, plan)
+        reply = _clean_unattended(wait, plan)
     else:
-        reply = _clean_confirmed(arguments.agent, plan)
+        reply = _clean_confirmed(arguments.agent, wait, plan)
     done = reply.data
     status = degraded_if(done.skipped or done.store_error)
     changed = bool(done.performed or done.backup)
     return Result(done, views.cleaned, json=reply.raw_data, exit_status=status, changed=changed)
 
 
-def _clean_unattended(agent: AgentEndpoint, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
+def _clean_unattended(wait: CleanupWait, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
     """Perform the plan, or a new one if another cleanup has come in between."""
-    wait = CleanupWait(agent)
     replan = partial(_request_clean, CleanRequest())  # Without a digest, the agent plans while it holds the lock.
     try:
         return wait.send(partial(_request_clean, CleanRequest(plan.plan)), retry=replan)
@@ -69,9 +69,8 @@ def _clean_unattended(agent: AgentEndpoint, plan: CleanPlan) -> ApiResponse[Clea
     return wait.send(replan)
 
 
-def _clean_confirmed(agent: AgentEndpoint, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
+def _clean_confirmed(agent: AgentEndpoint, wait: CleanupWait, plan: CleanPlan) -> ApiResponse[CleanResult, None]:
     """Perform the plan, or what other cleanups have left of it. Raises CliError if it has gained an action."""
-    wait = CleanupWait(agent)
     while True:  # The plan shrinks in each round, so this ends.
         try:
             return wait.send(partial(_request_clean, CleanRequest(plan.plan)))

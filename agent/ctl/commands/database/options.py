@@ -10,6 +10,7 @@ from agent.ctl.commands.database.migrate import migrate_database
 from agent.ctl.commands.database.recover import recover_database
 from agent.ctl.commands.database.saved_records import load_records, save_records
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.options import add_lock_timeout_option
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -22,6 +23,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
     cleaning = add_command(commands, "clean", clean_database, summary, changes=True)
     cleaning.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    add_lock_timeout_option(cleaning)
 
     summary = "Check every record, and the references between them; status 3 if something is wrong"
     add_command(commands, "check", check_database, summary, scope="this head")

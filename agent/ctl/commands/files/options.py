@@ -12,6 +12,7 @@ from agent.ctl.commands.files.remove import remove_files
 from agent.ctl.commands.files.store import accept_empty, list_missing, list_references, list_unused, show_usage
 from agent.ctl.commands.files.trash import empty_trash, list_trash, restore
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.options import add_lock_timeout_option
 from agent.ctl.display.output import eprint
 
 _FILE_HELP = "only this file, as `cw-headctl files references` lists it"
@@ -50,6 +51,7 @@ def _add_removal(commands: Subparsers) -> None:
     removal.add_argument(
         "--overrule", action="store_true", help="remove the named files or directories even if a guess keeps them"
     )
+    add_lock_timeout_option(removal)
 
 
 def _add_copy_commands(commands: Subparsers) -> None:

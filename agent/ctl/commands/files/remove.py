@@ -93,7 +93,7 @@ def _remove_confirmed(arguments: Arguments, shown: RemovalReply) -> RemovalAnswe
     if arguments.yes and not arguments.filename:
         # The agent makes the new plan while it holds the lock, so no further cleanup can come in between.
         replan = partial(_request_removal, arguments)
-    wait = CleanupWait(arguments.agent)
+    wait = CleanupWait(arguments.agent, arguments.lock_timeout)
     parts: list[RemovalReply] = []
     for body in split_plan(shown, ("filename", "modified")):
         with after_changes(any(part.raw_data for part in parts)):
@@ -112,7 +112,7 @@ def _send_part(arguments: Arguments, body: Any, agent: AgentEndpoint) -> Removal
 def _remove_on_older_agent(arguments: Arguments, shown: RemovalReply) -> RemovalReply:
     """Remove the files through an agent that takes no plan back."""
     if arguments.yes:
-        return CleanupWait(arguments.agent).send(partial(_request_removal, arguments))
+        return CleanupWait(arguments.agent, arguments.lock_timeout).send(partial(_request_removal, arguments))
     # This does not wait: each attempt would need this check, and with it a search of the whole store.
     current = _request_removal(arguments, arguments.agent, dry_run=True)
     check_plan_not_grown(_describe_action(arguments), shown.raw_data, current.raw_data, "filename")

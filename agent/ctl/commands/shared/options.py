@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from agent import __version__
 from agent.base.forms import FormError, parse_duration
 from agent.base.options import OptionParser
+from agent.ctl.client.wait_budget import WaitBudget
 
 if TYPE_CHECKING:  # The help needs no HTTP client.
     from pathlib import Path
@@ -59,6 +60,16 @@ def add_config_option(parser: argparse.ArgumentParser) -> None:
 def add_since_option(parser: argparse.ArgumentParser) -> None:
     """Add --since, for a journal."""
     parser.add_argument("--since", metavar="TIME", help="such as 1h for the last hour, today or 2026-11-24")
+
+
+def add_lock_timeout_option(parser: argparse.ArgumentParser) -> None:
+    """Add --lock-timeout, for a command that waits for other cleanups."""
+    text = "how long to wait for another cleanup, such as 5min; 0 fails at once (default: 1h)"
+    parser.add_argument("--lock-timeout", metavar="DURATION", type=_parse_wait_budget, help=text)
+
+
+def _parse_wait_budget(text: str) -> WaitBudget:
+    return WaitBudget(parse_seconds(text))
 
 
 def parse_seconds(text: str) -> float:

@@ -10,6 +10,7 @@ from agent.ctl.commands.objects.images.prune import prune, restore
 from agent.ctl.commands.objects.options import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.commands.objects.records import IMAGE
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
+from agent.ctl.commands.shared.options import add_lock_timeout_option
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -30,6 +31,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         "--older-than", metavar="DURATION", required=True, help="only images unused for at least this long, such as 30d"
     )
     pruning.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
+    add_lock_timeout_option(pruning)
     summary = "Undo a prune: restore its images and their files; status 3 if one is missing or corrupt"
     restoration = add_command(commands, "restore", restore, summary, scope="this head", changes=True)
     restoration.add_argument("prune", metavar="PRUNE", help="the id that `images prune` printed")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agent.ctl.client.api import request
+from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.commands.objects.images import views
 from agent.ctl.commands.shared.options import Arguments
@@ -26,7 +26,7 @@ def prune(arguments: Arguments) -> Result[PruneResult]:
     revisions = {image.uid: image.revision or 0 for image in plan.value.images}
     body = PruneRequest(arguments.older_than, revisions)
     try:
-        reply = CleanupWait(arguments.agent).send(lambda agent: request(agent, PRUNE, body, doing=_DOING))
+        reply = _prune_in_turn(arguments, body)
     except CliError as err:
         err.changed = err.code == "partly-pruned"
         raise
@@ -40,6 +40,19 @@ def prune(arguments: Arguments) -> Result[PruneResult]:
         exit_status=degraded_if(any(not image.gone for image in done.kept)),
         changed=bool(done.images),
     )
+
+
+def _prune_in_turn(arguments: Arguments, body: PruneRequest) -> ApiResponse[PruneResult, None]:
+    """Prune as soon as no other cleanup runs."""
+    wait = CleanupWait(arguments.agent, arguments.lock_timeout)
+    try:
+        # Without `nowait`, the agent queues the request behind its own prune, where --lock-timeout cannot end it.
+        endpoint = PRUNE.query(nowait=arguments.lock_timeout is not None)
+        return wait.send(lambda agent: request(agent, endpoint, body, doing=_DOING))
+    except CliError as err:
+        if err.code != "unknown-parameter":  # An agent before 0.9.0.
+            raise
+    return wait.send(lambda agent: request(agent, PRUNE, body, doing=_DOING))
 
 
 def _check_has_unit(duration: str) -> None:
