@@ -71,6 +71,10 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
             )
         elif arguments.check_config or not _log_invalid_configuration(str(err)):
             print_sanitized(f"clusterware-head-agent: {err}")
+        if not arguments.check_config:
+            from agent.app.failed_start import refuse_pending_connections
+
+            refuse_pending_connections(err.message)
         return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
         print(f"Configuration OK: {arguments.config}. This head is {config.head.uid}")

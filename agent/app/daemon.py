@@ -19,6 +19,7 @@ import structlog
 
 from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
+from agent.app.failed_start import refuse_pending_connections
 from agent.base.advice import Message, Worded, ctl
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
@@ -84,6 +85,7 @@ class Signals:
 async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None]) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
     status = 0
+    refusal = None
     logging = Logging(
         live.config.log.level,
         live.config.log.format,
@@ -113,10 +115,12 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
     except* ConfigError as group:
         for err in _leaf_exceptions(group):
             log.error("Configuration refused", reason=str(err))
+            refusal = Message.of(err)
         status = os.EX_CONFIG
     except* AgentError as group:
         for err in _leaf_exceptions(group):
             log.error("Agent failed", reason=Worded(Message.of(err), str(err)))
+            refusal = Message.of(err)
         status = 1
     except* Exception as group:
         log.error("Agent failed unexpectedly", exc_info=group)
@@ -126,6 +130,8 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
         logging.close()
         if not signals.restart_requested:  # With --dev, a restart is in the same process.
             signals.ignore()
+    if refusal is not None:
+        refuse_pending_connections(refusal)
     return status
 
 

@@ -12,6 +12,8 @@ QUESTION_HEADER = "X-Question"
 
 It is a header because an agent of 0.5.0 refuses an unknown parameter.
 """
+NOT_STARTED = {"started": False}
+"""The `data` of the 503 with which an agent that cannot start answers on its Unix socket."""
 
 
 def steps_of(text: Text | Command | None) -> tuple[AdviceStep, ...]:

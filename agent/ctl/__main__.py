@@ -8,7 +8,8 @@ import signal
 import sys
 
 from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
-from agent.ctl.display.errors import CliError, ExitStatus
+from agent.ctl.commands.shared.options import DEFAULT_SOCKET
+from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 from agent.ctl.display.json_output import print_failure
 from agent.ctl.display.output import discard_output, print_error, print_warning
 from agent.log.sanitize import sanitize_uncaught_exceptions
@@ -23,6 +24,7 @@ def main(words: list[str]) -> int:
         from agent.ctl.cli.completion import complete  # argcomplete would slow down every command.
 
         complete()
+    arguments = None
     try:
         arguments = parse_arguments(words)
         for warning in arguments.warnings:
@@ -31,6 +33,11 @@ def main(words: list[str]) -> int:
 
         return run_command(arguments)
     except CliError as err:
+        if isinstance(err, NoAgent) and arguments and arguments.socket == DEFAULT_SOCKET:
+            from agent.config import CONFIG_PATH
+            from agent.ctl.cli.invalid_config import add_config_error
+
+            add_config_error(err, CONFIG_PATH)
         print_error(err)
         _print_if_json(words, err)
         return err.exit_status

@@ -141,6 +141,24 @@ def test_a_slow_journal_knows_the_unit_of_an_agent_that_fails_to_start(fresh: Ca
     wait_for(lambda: "Configuration refused" in one.journal(), "the line")
 
 
+def test_a_connection_starts_a_badly_configured_agent_once(fresh: Callable[[], Head]) -> None:
+    one = fresh()
+    one.configure()
+    good = one.path(CONFIG).read_text()
+    one.write(CONFIG, "[files]\nrot = /x\n")
+    one.systemctl("start", "clusterware-head-agent.socket")
+
+    status = one.run("cw-headctl", "status", check=False)
+    one.run("curl", "-sk", "https://localhost:52390/", check=False)
+    wait_for(lambda: one.show(UNIT, "ActiveState") == "failed", "the exit")
+    one.write(CONFIG, good)
+
+    assert status.returncode == 4
+    assert status.stderr.count(f"{CONFIG}:2: [files] rot") == 1
+    assert one.api("GET", "/healthz").status == 200
+    assert one.journal().count("Configuration refused") == 2
+
+
 def test_connections_do_not_start_a_badly_configured_agent_for_ever(fresh: Callable[[], Head]) -> None:
     one = fresh()
     one.configure()
@@ -154,6 +172,8 @@ def test_connections_do_not_start_a_badly_configured_agent_for_ever(fresh: Calla
     wait_for(refused, "the socket to give up", 120)
     assert one.show("clusterware-head-agent.socket", "Result") == "trigger-limit-hit"
     assert len([line for line in one.journal().splitlines() if line.startswith("Configuration refused")]) <= 21
+    assert f"{CONFIG}:2: [files] rot" in one.run("cw-headctl", "status", check=False).stderr
+    assert CONFIG not in one.run("cw-headctl", "--socket", "/run/other.sock", "status", check=False).stderr
 
     one.configure()
     one.systemctl("start", UNIT)

@@ -121,6 +121,7 @@ def test_a_configuration_that_contradicts_the_membership_is_refused_with_the_way
             "the journal to say why",
         )
         assert formed.show(UNIT, "ExecMainStatus") == "78"
+        assert "Remove endpoints" in formed.run("cw-headctl", "status", check=False).stderr
     finally:
         formed.configure()
         formed.systemctl("reset-failed", check=False)

@@ -96,14 +96,14 @@ def test_an_agent_that_a_wrong_configuration_ended_is_told_without_it(ill: Head)
     status = ill.run("cw-headctl", "status", check=False)
     assert status.returncode == 4
     assert "cw-headctl doctor" in status.stderr
-    # Until the socket has failed too, systemd starts the agent again and again for the connection that waits there.
-    wait_for(lambda: ill.show(SOCKET_UNIT, "ActiveState") == "failed", "the agent to be given up", 120)
+    assert ill.show(SOCKET_UNIT, "ActiveState") == "active"
     bad = found(ill, answers=False)
     assert bad["configuration"]["detail"].endswith("separated by commas")
     assert "[api] listen: 'nonsense' is not allowed" in bad["configuration"]["detail"]
     assert "(status 78), which is still wrong" in bad["agent"]["detail"]
 
     ill.write(CONFIG, before)
+    ill.systemctl("stop", SOCKET_UNIT)  # Otherwise the doctor's own connection starts the agent.
     todo = found(ill, answers=False)["agent"]["todo"]
     assert todo == "`cw-headctl setup`"
     ill.run("sh", "-c", todo.strip("`"))

@@ -11,10 +11,12 @@ from typing import Any
 
 from agent.base.advice import CTL, Message, Part, Text, command, ctl, read_steps
 from agent.base.names import AGENT_UNIT
+from agent.base.wire import NOT_STARTED
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
-from agent.ctl.display.errors import CliError, ExitStatus
+from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 
 DOCTOR_HINT = Message(". To see why: {}", ctl("doctor"))
+NEXT_STEP_HINT = Message(". For the next step: {}", ctl("doctor"))
 _HERE = "here"
 """The `on` of a command for the machine of cw-headctl, whichever head it has asked."""
 _TOKEN_HINT = Message(
@@ -47,11 +49,16 @@ def connection_error(
         return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.DENIED)
     if isinstance(err, TimeoutError):
         reason = f"no answer within {agent.timeout or timeout:g} s. The agent may continue. To wait longer: --timeout"
-    else:
-        why = getattr(err, "strerror", None) or str(err) or "no answer"
-        origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
-        reason = f"no agent answers on {agent.socket}{origin} ({why})"
-    return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+        return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+    why = getattr(err, "strerror", None) or str(err) or "no answer"
+    origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
+    reason = f"no agent answers on {agent.socket}{origin} ({why})"
+    return NoAgent(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+
+
+def hint_after(reason: Message) -> Text:
+    """Return the hint for an error that already says why the agent does not run."""
+    return "" if reason.commands else NEXT_STEP_HINT
 
 
 def parse_envelope(
@@ -73,6 +80,8 @@ def parse_envelope(
 
 def _read_refusal(status: int, envelope: Mapping[str, Any], agent: AgentEndpoint, doing: Text) -> CliError:
     reason = _with_action(Message.from_steps(read_steps(envelope.get("steps")), str(envelope.get("reason"))), doing)
+    if envelope.get("data") == NOT_STARTED:  # For scripts, this is the same as no answer.
+        return CliError(reason, ExitStatus.UNREACHABLE, hint=hint_after(reason))
     code = str(envelope.get("code"))
     hint = _HINTS.get(code, "")
     exit_status = _EXIT_STATUSES.get(status, ExitStatus.FAILED)

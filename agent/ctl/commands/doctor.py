@@ -14,7 +14,7 @@ from agent.base.advice import Command, Message, ctl
 from agent.base.basic_endpoints import LIST_MISSING, LIST_UNUSED, SEARCH_PROGRESS
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.client.failures import DOCTOR_HINT
+from agent.ctl.client.failures import DOCTOR_HINT, NEXT_STEP_HINT
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.findings import AgentReport, format_findings, request_report, summarize
 from agent.ctl.commands.shared.options import Arguments, add_config_option
@@ -128,7 +128,7 @@ def _collect_findings(arguments: Arguments, report: AgentReport, failure: CliErr
 def _explain_failure(err: CliError, on_host: Sequence[Finding], dev_directory: Path | None) -> Finding:
     """Return the finding for an agent that has sent no report."""
     detail = err.message
-    if err.hint == DOCTOR_HINT:  # The doctor does not recommend itself.
+    if err.hint in (DOCTOR_HINT, NEXT_STEP_HINT):  # The doctor does not recommend itself.
         detail = err.reason
     finding = failed("connection", THIS_HEAD, detail, None, cause=err.code or "unreachable")
     if err.exit_status is not ExitStatus.UNREACHABLE:

@@ -63,6 +63,10 @@ class CliError(Exception):
         return str(self.message)
 
 
+class NoAgent(CliError):
+    """The connection to the socket was refused, or closed without an answer."""
+
+
 @contextmanager
 def after_changes(changes: object = True) -> Iterator[None]:  # noqa: FBT002
     """Mark a failure in the block as one after a change, if `changes` is true at the time of the failure."""
