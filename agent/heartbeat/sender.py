@@ -8,6 +8,7 @@ import socket
 import ssl
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -205,4 +206,4 @@ def _refusal_error(uid: str, answer: PeerResponse) -> Forbidden | Unavailable:
             f"head {uid} refuses this head: {answer.reason}", code=answer.code or "unreachable", data=answer.data
         )
     kind = _WebSocketRefused if answer.code == NO_UPGRADE else Unavailable
-    return kind(f"head {uid} refuses heartbeats: {answer.reason}", code="unreachable")
+    return kind(f"head {uid} refuses heartbeats: {replace(answer, uid=uid).reason}", code="unreachable")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
@@ -75,7 +76,7 @@ class HttpPeerClient(PeerClient):
         """Send a request to another head. Raises Unavailable (`unreachable`) or NotFound."""
         target = self.target(uid)
         async with client_session(target.context, self.ack_timeout, uid) as client:
-            return await send_request(
+            response = await send_request(
                 client,
                 Message.of(advice.head(uid, "head ")),
                 target.url,
@@ -87,6 +88,7 @@ class HttpPeerClient(PeerClient):
                 largest=largest,
                 is_relayed=is_relayed,
             )
+        return replace(response, uid=uid)
 
     @override
     @asynccontextmanager
@@ -109,7 +111,7 @@ class HttpPeerClient(PeerClient):
             client_session(target.context, self.ack_timeout, uid) as client,
             open_stream(client, Message.of(advice.head(uid, "head ")), target.url, path, headers, buffer) as answer,
         ):
-            yield answer if isinstance(answer, PeerResponse) else check_credentials(answer)
+            yield replace(answer, uid=uid) if isinstance(answer, PeerResponse) else check_credentials(answer)
 
     def certificate_ends(self) -> dict[str, datetime]:
         """Return when the certificates of the other heads expire, as of their last connections."""

@@ -10,6 +10,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
 from agent.base.advice import Message, read_steps
+from agent.base.remote_advice import direct_fields
 
 MAX_RESPONSE_BYTES, MAX_LIST_RESPONSE_BYTES = 4 * 2**20, 64 * 2**20
 """The most bytes that are read of a response: the default, and the value for lists of files."""
@@ -28,6 +29,8 @@ class PeerResponse:
     status: int
     envelope: Mapping[str, Any]
     headers: Mapping[str, str] = field(default_factory=dict)
+    uid: str | None = None
+    """The head that has answered, if it is a member of this cluster."""
 
     @property
     def data(self) -> Any:
@@ -45,13 +48,15 @@ class PeerResponse:
 
     @property
     def reason(self) -> str:
-        """The reason of the error, shortened and without control characters."""
-        return _printable(self.envelope.get("reason"), _MAX_REASON_LENGTH) or f"it answered {self.status}"
+        """The plain text of `message`."""
+        return str(self.message)
 
     @property
     def message(self) -> Message:
-        """`reason` with its values, if the other head has sent them."""
-        return Message.from_steps(read_steps(self.envelope.get("steps")), self.reason)
+        """The reason of the error, shortened and without control characters. Its commands act on the other head."""
+        error = direct_fields(dict(self.envelope), self.uid) if self.uid else self.envelope
+        reason = _printable(error.get("reason"), _MAX_REASON_LENGTH) or f"it answered {self.status}"
+        return Message.from_steps(read_steps(error.get("steps")), reason)
 
     @property
     def code(self) -> str:

@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: "The file store's disk is {{ $value | humanizePercentage }} full on {{ $labels.instance }}"
           description: "The agent has emptied the trash early, but the disk is still too full. Removed files cannot be restored for long."
-          action: "`cw-headctl files unused`, then `cw-headctl files rm`. To free the space at once: `cw-headctl files empty-trash`."
+          action: "`cw-headctl files usage` on that head shows what takes the space, and how to free it."
 
       - alert: ClusterWareScanFailing
         expr: |

@@ -169,12 +169,12 @@ async def test_a_sync_is_not_advised_for_a_directory(heads: ThreeStores) -> None
 async def test_the_advice_of_another_head_is_for_that_head(heads: ThreeStores) -> None:
     heads.add("a", ONE, TWO)
     heads.copies[THREE].failures["a"] = Message("To make room: {}", ctl("files", "rm"))
-    assert (await status(heads, ONE))[0].detail.endswith("cw-headctl files rm (run that on head3)")
+    assert (await status(heads, ONE))[0].detail.endswith(f"cw-headctl --head {THREE} files rm")
     assert (await status(heads, THREE))[0].detail.endswith("cw-headctl files rm")
-    assert (await status(heads, ONE))[0].description.commands == [ctl("files", "rm", on=THREE)]
+    assert (await status(heads, ONE))[0].description.commands == [ctl("--head", THREE, "files", "rm", on=THREE)]
     heads.copies[THREE].failures["a"] = "cannot write `cw-headctl files rm`"
     (finding,) = await status(heads, ONE)
-    assert (finding.description.commands, "run that on" in finding.detail) == ([], False)
+    assert (finding.description.commands, "--head" in finding.detail) == ([], False)
 
 
 async def test_a_witness_lacks_nothing_and_names_the_others(heads: ThreeStores) -> None:

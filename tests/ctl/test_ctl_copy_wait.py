@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from agent.base import advice
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
@@ -15,11 +16,12 @@ from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 
 FIELDS = {"uid": "a" * 32, "name": "a", "content": {"filename": "f"}}
+ADVICE = advice.Message("it is full. Run: {}", advice.ctl("files", "empty-trash"))
 FULL = Outcome("f", CopyState.MISSING).blocked_by(FailureCause.NO_SPACE, "the disk is full")
 
 
-def job(*files, running=False):
-    return ok(JobStatus("j", running, 0, 1, None, files, changed=False, reason=None))
+def job(*files, running=False, reason=None, steps=()):
+    return ok(JobStatus("j", running, 0, 1, None, files, changed=False, reason=reason, reason_steps=steps))
 
 
 def cluster(*states, head_state="up"):
@@ -91,6 +93,21 @@ def test_wait_fails_if_it_cannot_end(tmp_path, answers, options, reason):
 )
 def test_wait_gives_up_on_a_head_that_gets_no_further(tmp_path, answers, reason):
     with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match=f"only on 1 of 2 heads.*{reason}"):
+        wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), stall_timeout=0.05)
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        job(FULL.blocked_by(FailureCause.NO_SPACE, ADVICE)),
+        job(reason=str(ADVICE), steps=ADVICE.steps),
+        refused(507, str(ADVICE), steps=ADVICE.steps),
+    ],
+    ids=["file", "job", "refusal"],
+)
+def test_the_advice_of_the_other_head_names_that_head(tmp_path, answer):
+    answers = cluster("missing") | {"POST /head/files/sync": answer}
+    with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match=f"--head {TWO} files empty-trash"):
         wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), stall_timeout=0.05)
 
 

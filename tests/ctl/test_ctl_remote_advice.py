@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from agent.base.advice import Message, command, ctl
-from agent.ctl.cli.remote_advice import direct_to_head
+from agent.base.remote_advice import LOCAL_ONLY, TAKE_HEAD_OPTION, direct_to_head
+from agent.ctl.cli.command_tree import walk
+from agent.ctl.cli.parser import build_parser
 from tests.support.ctl import running as support
 from tests.support.ctl.running import THREE_HEADS, TWO, files, heads_answer
 from tests.support.ctl.scripted_agent import refused, scripted
@@ -30,6 +32,13 @@ from tests.support.ctl.scripted_agent import refused, scripted
 )
 def test_a_command_gets_the_option_or_says_where_to_type_it(message: Message, expected: str) -> None:
     assert str(direct_to_head(message, "H")) == expected
+    assert str(direct_to_head(direct_to_head(message, "H"), "relay")) == expected
+
+
+def test_the_local_commands_are_those_of_the_parser() -> None:
+    parsers = walk(build_parser([word for _, word in TAKE_HEAD_OPTION]))
+    local = {tuple(parser.prog.split()) for parser in parsers if parser.get_default("scope") == "this head"}
+    assert {words for words in local if words[:2] in TAKE_HEAD_OPTION} == set(LOCAL_ONLY)
 
 
 def test_each_head_advises_to_empty_its_own_trash(tmp_path: Path) -> None:

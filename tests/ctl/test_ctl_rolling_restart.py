@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
+from agent.base import advice
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.service_decoding import to_details
 from agent.ctl.commands.services.rolling.readiness import check_restart
@@ -412,6 +413,12 @@ def test_the_agent_and_its_etcd_count_only_if_the_agent_is_ready(cluster: Cluste
     done = cluster.run("--wait", "0")
     assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
     assert "the database has no quorum" in done.stdout
+
+
+def test_the_advice_of_a_head_that_refuses_the_plan_names_that_head(cluster: Cluster) -> None:
+    reason = advice.Message("it is broken. Run: {}", advice.ctl("services", "stop", "dns"))
+    cluster.before[TWO] = refused(503, str(reason), steps=reason.steps)
+    assert f"cw-headctl --head {TWO} services stop dns" in cluster.run().stderr
 
 
 def test_a_refused_restart_ends_it(cluster: Cluster) -> None:

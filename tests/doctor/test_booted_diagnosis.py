@@ -51,7 +51,7 @@ def test_a_full_disk_and_a_service_that_does_not_run_are_told_the_worst_first(il
     bad = found(ill)
 
     assert bad["disk"]["detail"].startswith("the disk is full: 100 % used")
-    assert "`cw-headctl files rm`" in bad["disk"]["todo"]
+    assert "`cw-headctl files usage`" in bad["disk"]["todo"]
     assert bad["services"]["subject"] == "clusterware-ill"
     assert "`cw-headctl services start clusterware-ill`" in bad["services"]["todo"]
     status = ill.run("cw-headctl", "status", check=False)

@@ -186,7 +186,10 @@ def _decode_answer(answer: PeerResponse, shape: type[T], error: str) -> T:
     """Decode a success, or raise the error of the cluster with its code. `error` is the message for anything else."""
     if answer.status >= 400:
         kind: type[AgentError] = _ERRORS_BY_STATUS.get(answer.status, DependencyFailed)
-        raise kind(f"cannot join: the cluster refused: {answer.reason}", code=answer.code or "refused")
+        reason = f"cannot join: the cluster refused: {answer.reason}"
+        if any(advised.on is None for advised in answer.message.commands):  # --head cannot name a foreign head.
+            reason += " (commands in this message are for the head at that URL, not for this one)"
+        raise kind(reason, code=answer.code or "refused")
     try:
         return msgspec.convert(answer.data, shape)
     except msgspec.ValidationError as err:

@@ -145,7 +145,7 @@ def check_clocks(joining_head: datetime, cluster: datetime) -> None:
                 f"{LEEWAY.total_seconds():.0f}",
                 rfc3339(joining_head),
                 rfc3339(cluster),
-                command("chronyc", "tracking"),
+                command("chronyc", "tracking", on="other"),
             ),
             code="clock",
         )

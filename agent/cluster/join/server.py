@@ -64,7 +64,7 @@ class JoinServer:
         if not self._etcd_cluster_id:
             raise Conflict(
                 Message(
-                    "this head is not in a cluster yet. To form one, run on this head: {}",
+                    "this head is not in a cluster yet. To form one, run: {}",
                     ctl("token", "--join", root=True),
                 ),
                 code="not-a-cluster",
@@ -139,7 +139,7 @@ class JoinServer:
             raise Forbidden(
                 Message(
                     "this head joined with this token before, and was removed since. Run on a head of the cluster: {}",
-                    ctl("token", "--join", root=True),
+                    ctl("token", "--join", on="other", root=True),
                 ),
                 code="token-used",
             )
@@ -153,7 +153,7 @@ class JoinServer:
                         "a head of the cluster: {}",
                         head(other.uid, "head "),
                         request.url,
-                        ctl("heads", "evict", other.uid),
+                        ctl("heads", "evict", other.uid, on="other"),
                     ),
                     code="url-taken",
                 )
@@ -178,7 +178,7 @@ class JoinServer:
             raise Forbidden(
                 Message(
                     "the cluster does not know this token. Run on one of its heads: {}",
-                    ctl("token", "--join", root=True),
+                    ctl("token", "--join", on="other", root=True),
                 ),
                 code="token-used",
             )
@@ -188,7 +188,7 @@ class JoinServer:
                 Message(
                     "{} has used this token, and a token is valid for one head. Run on a head of the cluster: {}",
                     head(str(used_by), "head "),
-                    ctl("token", "--join", root=True),
+                    ctl("token", "--join", on="other", root=True),
                 ),
                 code="token-used",
             )

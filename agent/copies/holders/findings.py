@@ -12,6 +12,7 @@ from agent.base.advice import Command, Message, Text, command, ctl, head
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_duration, join_some
+from agent.base.remote_advice import direct_to_head
 from agent.copies import compat
 from agent.copies.holders.file_view import Doubt, FileView, Inventory
 from agent.copies.holders.surveyor import HolderSurveyor
@@ -311,9 +312,8 @@ def _describe_failure(view: FileView, uid: str, files: Sequence[FileHolders]) ->
     if filename is None:
         return ""
     reason = Message.from_steps(inventory.failure_steps.get(filename, ()), inventory.failures[filename])
-    if reason.commands and uid != view.self_uid:
-        reason = reason.map_commands(lambda advised: replace(advised, on=advised.on or uid))
-        reason = Message("{} (run that on {})", reason, view.heads[uid].name)
+    if uid != view.self_uid:
+        reason = direct_to_head(reason, uid)
     return Message("; the last fetch failed: {}", reason)
 
 

@@ -12,7 +12,6 @@ from agent.base.forms import FormError
 from agent.base.names import DEV_MARKER
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.cli.one_head import run_on_head
-from agent.ctl.cli.remote_advice import direct_to_head
 from agent.ctl.cli.watch import check_watchable, watch
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import HeadNamer, find_head, request_roster
@@ -32,7 +31,6 @@ def run_command(arguments: Arguments) -> ExitStatus:
         adapt_arguments(arguments, directory)
     check_options(arguments)
     arguments.display = Display(as_json=arguments.json, assume_yes=arguments.yes)
-    arguments.direct_to_head = direct_to_head
     agent = AgentEndpoint(arguments.socket, token=_read_token(arguments.token_file), timeout=arguments.timeout)
     # A join speaks of another cluster, and a compromised head could have changed the names.
     if arguments.command == "join" or getattr(arguments, "compromised", False):

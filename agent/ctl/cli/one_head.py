@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from agent.ctl.cli.remote_advice import direct_to_head
+from agent.base.remote_advice import direct_to_head
 from agent.ctl.cli.watch import WATCHABLE
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.version_skew import explain_unknown_format
@@ -22,6 +22,7 @@ def run_on_head(arguments: Arguments, agent: AgentEndpoint) -> AnyResult | None:
     """
     display = arguments.display
     if agent.head:
+        agent = replace(agent, is_verbatim=True)  # The whole output is directed, with the command's own advice.
         display = replace(display, rewrite=partial(direct_to_head, uid=agent.head))
     # A copy, because --all-heads runs the command in several threads.
     arguments = Arguments(**vars(arguments) | {"agent": agent, "display": display})

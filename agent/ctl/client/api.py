@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import http.client
-import json
 import sys
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -114,11 +113,6 @@ def request(
         connection.close()
     if response.status == 401 and agent.head and not agent.token and endpoint.path.startswith(_OBJECT_ROUTES):
         raise CliError(f"cannot {doing} of another head: {_OBJECTS_HINT}", ExitStatus.DENIED)
-    try:
-        envelope = parse_envelope(response.status, text, agent, doing, partial)
-    except CliError as err:
-        if err.code == "busy":
-            err.data = json.loads(text).get("data")
-        raise
+    envelope = parse_envelope(response.status, text, agent, doing, partial)
     add_missing_fields(endpoint.path, envelope)
     return ApiResponse(endpoint, envelope, response)

@@ -30,10 +30,12 @@ class AgentEndpoint:
     """Seconds for each answer, from --timeout."""
     question: str | None = None
     """Sent in `QUESTION_HEADER`."""
+    is_verbatim: bool = False
+    """The advice in its answers is not directed to `head` on arrival, because --json passes them on unchanged."""
 
     def on(self, head: str | None) -> AgentEndpoint:
         """Return the agent of that head, None for this one."""
-        return replace(self, head=head)
+        return replace(self, head=head, is_verbatim=False)
 
     @property
     def head_name(self) -> Text:

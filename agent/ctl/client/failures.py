@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import http.client
 import json
 import os
@@ -11,6 +12,7 @@ from typing import Any
 
 from agent.base.advice import CTL, Message, Part, Text, command, ctl, read_steps
 from agent.base.names import AGENT_UNIT
+from agent.base.remote_advice import direct_fields, direct_to_head
 from agent.base.wire import NOT_STARTED
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
 from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
@@ -65,8 +67,11 @@ def parse_envelope(
     status: int, text: bytes, agent: AgentEndpoint, doing: Text, partial: Collection[int] = ()
 ) -> dict[str, Any]:
     """Parse an answer. Raises CliError if it is an error, or not from the agent."""
+    direct_advice = None
+    if agent.head and not agent.is_verbatim:
+        direct_advice = functools.partial(direct_fields, uid=agent.head)
     try:
-        envelope = json.loads(text)
+        envelope = json.loads(text, object_hook=direct_advice)
     except (ValueError, RecursionError):
         envelope = None
     if not isinstance(envelope, dict):
@@ -90,7 +95,9 @@ def _read_refusal(status: int, envelope: Mapping[str, Any], agent: AgentEndpoint
         exit_status = ExitStatus.UNREACHABLE
     if any(advised.words[0] == CTL for advised in reason.commands):  # The reason has the next step.
         hint = ""
-    return CliError(reason, exit_status, status, code, hint)
+    error = CliError(reason, exit_status, status, code, direct_to_head(Message.of(hint), agent.head))
+    error.data = envelope.get("data")
+    return error
 
 
 def _with_action(reason: Message, doing: Text) -> Message:

@@ -44,7 +44,7 @@ class CliError(Exception):
         self.code = code
         """The code of the agent's error."""
         self.data: object = None
-        """The undecoded `data` of the agent's error `busy`."""
+        """The undecoded `data` of the agent's error."""
         self.exit_status = exit_status
         self.changed = False
         """Whether the command changed something before it failed."""

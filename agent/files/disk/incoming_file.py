@@ -31,7 +31,7 @@ _FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _WRITEBACK_BYTES = 16 * BLOCK_BYTES
 """So much is written to the disk at once. One fsync of gigabytes would stall a database on the same disk."""
 _FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_MAKE_ROOM = Message("To make room: {}, then {}", ctl("files", "rm"), ctl("files", "empty-trash"))
+_MAKE_ROOM = Message("To see what takes the space: {}", ctl("files", "usage"))
 _ALLOCATION = threading.Lock()
 """Two files that arrive at once must not count on the same free space."""
 _PROMISED: dict[int, int] = {}

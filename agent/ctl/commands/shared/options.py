@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -15,7 +14,6 @@ from agent.ctl.client.wait_budget import WaitBudget
 if TYPE_CHECKING:  # The help needs no HTTP client.
     from pathlib import Path
 
-    from agent.base.advice import Message
     from agent.ctl.client.connection import AgentEndpoint
     from agent.ctl.display.interaction import Display
 
@@ -34,8 +32,6 @@ class Arguments(argparse.Namespace):
     agent: AgentEndpoint
     """The agent of the head on which the command runs."""
     display: Display
-    direct_to_head: Callable[[Message, str | None], Message]
-    """Makes the commands in a message act on that head. Only a command that visits heads by itself needs it."""
     dev_directory: Path | None
     """The directory of the agent, if it runs with --dev."""
 

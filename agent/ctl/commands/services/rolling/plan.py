@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.names import ETCD_UNIT
+from agent.base.remote_advice import direct_to_head
 from agent.base.service_names import is_pattern
 from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
@@ -69,7 +70,7 @@ def _find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
         try:
             found = get_services(agent, [name], "restart")
         except UnknownServiceError as err:
-            unknown[name] = err.message
+            unknown[name] = direct_to_head(err.message, agent.head)
             continue
         for details in found:
             service = details.decode().service

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from agent.base.advice import Message
 from agent.ctl.client.api import request
 from agent.ctl.client.service_decoding import to_results
@@ -30,7 +28,7 @@ def restart_rolling(arguments: Arguments) -> Result[RollingRestart]:
     outcome = _Restarter(arguments, plan).run()
     return Result(
         outcome,
-        partial(views.rolling_outcome, direct_to_head=arguments.direct_to_head),
+        views.rolling_outcome,
         json={head.plan.uid: _to_json(head) for head in outcome.heads},
         exit_status=_decide_status(outcome),
         changed=any(head.changed for head in outcome.heads),

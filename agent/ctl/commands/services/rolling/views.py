@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from agent.base.advice import Message
+from agent.base.remote_advice import direct_to_head
 from agent.ctl.commands.services.action_views import advise_logs
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim
@@ -23,9 +24,7 @@ def rolling_plan(plan: RollingPlan) -> Iterator[Block]:
     yield "One head at a time, in this order. The restart stops at the first failure."
 
 
-def rolling_outcome(
-    outcome: RollingRestart, direct_to_head: Callable[[Message, str | None], Message]
-) -> Iterator[Block]:
+def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
     """Render the result of each head, and where the restart has stopped. Advice about a head acts on that head."""
     rows = [
         (head.plan.label, head.state.value, direct_to_head(Message.of(head.detail), head.plan.agent.head) or None)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import cache, partial
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Any
 
-from agent.base.advice import CTL, Command, Message, Part, head, trim
-from agent.ctl.cli.command_tree import walk
-from agent.ctl.cli.parser import build_parser
+from agent.base.advice import CTL, Command, Message, Part, head, read_steps, trim
 
-_TAKE_HEAD_OPTION = ("status", "doctor", "services", "files")
+TAKE_HEAD_OPTION = [(CTL, word) for word in ("status", "doctor", "services", "files")]
 """The commands about one head that need no token for another one."""
+LOCAL_ONLY = [(CTL, "files", "accept-empty"), (CTL, "files", "empty-trash")]
+"""Those of them that must be typed on that head."""
 _SAME_ON_ALL_HEADS = [(CTL, word) for word in ("--head", "--all-heads", "heads", "bootconfigs", "repos")]
+_TEXT_FIELDS = (("reason", "steps"), ("reason", "reason_steps"), ("detail", "detail_steps"), ("todo", "steps"))
+"""The fields of answers that can have advice, each with the field for its steps."""
 
 
 def direct_to_head(message: Message, uid: str | None) -> Message:
@@ -27,20 +31,31 @@ def direct_to_head(message: Message, uid: str | None) -> Message:
             parts += before
         else:
             parts += _name_place(before, uid)
-        parts.append(command.rewrite(partial(_add_head_option, uid=uid)))
+        parts.append(replace(command.rewrite(partial(_add_head_option, uid=uid)), on=uid))
     return Message.of(*parts)
+
+
+def direct_fields(fields: dict[str, Any], uid: str) -> dict[str, Any]:
+    """Apply `direct_to_head` to the texts of one JSON object in that head's answer. It is an `object_hook`."""
+    for text_field, steps_field in _TEXT_FIELDS:
+        text = fields.get(text_field)
+        if isinstance(text, str) and fields.get(steps_field):
+            message = direct_to_head(Message.from_steps(read_steps(fields[steps_field]), text), uid)
+            if message.commands:
+                fields = fields | {text_field: str(message), steps_field: list(map(asdict, message.steps))}
+    return fields
 
 
 def _add_head_option(words: tuple[str, ...], uid: str) -> Sequence[str]:
     """A command that works only on its own head gets the option too, so that every other head refuses it."""
-    if _find_scope(words):
+    if words[:2] in TAKE_HEAD_OPTION:
         return (CTL, "--head", uid, *words[1:])
     return words
 
 
 def _works_from_here(command: Command) -> bool:
     return all(
-        words[:2] in _SAME_ON_ALL_HEADS or _find_scope(words) not in (None, "this head")
+        words[:2] in _SAME_ON_ALL_HEADS or (words[:2] in TAKE_HEAD_OPTION and words[:3] not in LOCAL_ONLY)
         for words in (command.words, *(chained.words for chained in command.chained))
     )
 
@@ -53,13 +68,3 @@ def _name_place(before: Sequence[Part], uid: str) -> list[object]:
         return [*sentence, Message(" (on {})", head(uid)), Part("words", punctuation)]
     gap = punctuation.removesuffix("`")  # The command begins a sentence.
     return [*sentence, Part("words", gap), Message("on {}: ", head(uid)), Part("words", punctuation.removeprefix(gap))]
-
-
-def _find_scope(words: tuple[str, ...]) -> str | None:
-    return _scopes().get(words[:3]) or _scopes().get(words[:2])
-
-
-@cache
-def _scopes() -> dict[tuple[str, ...], str | None]:
-    parsers = walk(build_parser(_TAKE_HEAD_OPTION))
-    return {tuple(parser.prog.split()): parser.get_default("scope") for parser in parsers}
