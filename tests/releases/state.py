@@ -7,31 +7,45 @@ again with later code.
 
 from __future__ import annotations
 
+import configparser
 import functools
 import io
 import json
 import shlex
 import tarfile
+from datetime import UTC, datetime
 from pathlib import Path
 
 import jwt
 
+from tests.releases import incidents
 from tests.support.booted import packages
-from tests.support.booted.installing import dpkg, platform
+from tests.support.booted.installing import dpkg, use_fips_host_key
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, stop_with_etcd
-from tests.support.heads.head import CONFIG, wait_for
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, wait_for
 
 RELEASES = Path(__file__).parent
 ARCHIVES = sorted(RELEASES.glob("*/state/*.tar.gz"))
 KINDS = ("images", "bootconfigs", "repos")
 BOOT = "/srv/boot"
 _STORE = "/srv/store"
+_BASE_INI = "/opt/scyld/clusterware/conf/base.ini"
+_TRANSIENT_CAUSES = ("head-unstable", "records-overwritten", "file-operation-failed")
+"""An archive does not bring these findings back, nor those about services: they depend on time, inodes or the boot."""
 
 
 def expected(archive):
     """Return what the agent that wrote an archive answered."""
     return json.loads(archive.with_name(archive.name.replace(".tar.gz", ".json")).read_text())
+
+
+WITH_INCIDENTS = [archive for archive in ARCHIVES if "recorded_at" in expected(archive)]
+"""The archives since 0.8.0. They also have what `incidents` provokes."""
+
+
+def archive_id(archive):
+    return f"{archive.parts[-3]}-{archive.name.partition('.')[0]}"
 
 
 def claims_of(token):
@@ -62,17 +76,33 @@ def write_state(commit: str, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     with Heads(installed=False) as run:
         head = run.boot("released", state_size="512M")
-        platform(head, f"[files]\nroot = {_STORE}\nmin_age = 1s\n[boot]\ndirectory = {BOOT}\n")
+        use_fips_host_key(head)
+        head.write(_BASE_INI, "database.password = secret\n", 0o600)
+        head.write(CONFIG, f"[files]\nroot = {_STORE}\nmin_age = 1s\n[boot]\ndirectory = {BOOT}\n")
         head.run("chmod", "755", _STORE)
         dpkg(head, package, "--force-confold")
-        made = {"prune": _prune(head), "revoked": _revoke(head), "uploads": _upload(head)}
+        auto = _set_up(head)
+        made = {"auto": auto, "prune": _prune(head), "revoked": _revoke(head), "uploads": _upload(head)}
         _fill(head)
         made["ignored"] = _ignore(head)
+        incidents.crash_agent(head)
+        incidents.stop_required_unit(head)
+        incidents.fail_file_operations(head, "trashed.iso")
         _save(head, directory / "single.tar.gz", made)
         head.run("cw-headctl", "token", "--join")
         _create(head, "images", {"name": "on-etcd"})
+        incidents.revert_etcd(head)
         _save(head, directory / "etcd.tar.gz", made)
         head.crash()
+
+
+def _set_up(head):
+    """Let `setup` choose the uid, the key and the port. Returns what it has stored, by key."""
+    head.run("cw-headctl", "setup")
+    stored = configparser.ConfigParser()
+    stored.read_string(head.path(AUTO_CONFIG).read_text())
+    head.uid = stored["head"]["uid"]
+    return {f"{section}.{key}": value for section in stored.sections() for key, value in stored[section].items()}
 
 
 def _create(head, kind, body):
@@ -145,6 +175,9 @@ def served(head):
 
 def _save(head: Head, archive: Path, made: dict) -> None:
     info = head.api("GET", "/head/peerurl").data
+    findings = [finding for finding in head.api("GET", "/head/doctor").data["findings"] if finding["id"]]
+    transient = [one for one in findings if one["cause"] in _TRANSIENT_CAUSES or one["check"] == "services"]
+    backups = head.api("GET", "/database/backups").data
     found = {
         **made,
         "uid": head.uid,
@@ -153,15 +186,19 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "token": _token(head),
         "store": _STORE,
         "served": served(head),
-        "findings": sorted(one["id"] for one in head.api("GET", "/head/doctor").data["findings"] if one["id"]),
+        "findings": sorted(finding["id"] for finding in findings if finding not in transient),
+        "transient_findings": transient,
+        "recorded_at": datetime.now(UTC).isoformat(),
+        "failed_files": incidents.wait_for_finding(head, "file-operation-failed")["items"],
         "records": {kind: head.api("GET", f"/{kind}").data for kind in (*KINDS, "heads")},
-        "backups": [backup["name"] for backup in head.api("GET", "/database/backups").data],
+        "backups": [backup["name"] for backup in backups],
+        "kept_until": {backup["name"]: backup["kept_until"] for backup in backups},
         "trash": [file["filename"] for file in head.api("GET", "/head/files/trash").data],
     }
     stop_with_etcd(head)
-    paths = (STATE, CONFIG, "/opt/scyld/clusterware/conf/base.ini", _STORE, BOOT)
+    paths = (STATE, CONFIG, AUTO_CONFIG, _BASE_INI, _STORE, BOOT)
     head.run("sh", "-c", f"tar -C / -czf /root/state.tar.gz {shlex.join(path.lstrip('/') for path in paths)}")
     archive.write_bytes(head.path("/root/state.tar.gz").read_bytes())
     text = json.dumps(found, indent=1, sort_keys=True)
     archive.with_name(archive.name.replace(".tar.gz", ".json")).write_text(f"{text}\n")
-    head.systemctl("start", "clusterware-head-agent.socket", "clusterware-head-agent.service")
+    incidents.start_agent(head)

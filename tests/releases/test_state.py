@@ -2,16 +2,29 @@
 
 from __future__ import annotations
 
+import ast
+import base64
 import json
 import re
 import time
 
 import pytest
 
-from tests.releases.state import ARCHIVES, BOOT, KINDS, RELEASES, claims_of, expected, served
+from tests.releases.incidents import STUCK_FILE, wait_for_finding
+from tests.releases.state import (
+    ARCHIVES,
+    BOOT,
+    KINDS,
+    RELEASES,
+    WITH_INCIDENTS,
+    archive_id,
+    claims_of,
+    expected,
+    served,
+)
 from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, stop_with_etcd
-from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.heads.head import AUTO_CONFIG, SOCKET, UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -29,15 +42,44 @@ def machines():
         head.crash()
 
 
-def start_with(head, archive):
+def unpack(head, archive):
     stop_with_etcd(head)
     head.write("/root/state.tar.gz", archive.read_bytes())
-    head.run("rm", "-rf", BOOT)
+    head.run("rm", "-rf", BOOT, AUTO_CONFIG)
     head.run("sh", "-c", f"find {STATE} {head.store} -mindepth 1 -delete && tar -C / -xzpf /root/state.tar.gz")
+    for slot in head.path(head.store).glob(".trash/*/"):
+        slot.touch()  # Otherwise the trash of an old archive has expired.
+
+
+def start_with(head, archive):
+    unpack(head, archive)
     if head.path(BOOT).exists():  # A former set stays for so long.
         head.run("sed", "-i", "s/^min_age = .*/min_age = 1h/", "/etc/clusterware-head-agent/head-agent.ini")
+    start(head)
+
+
+def start(head):
     head.run("cw-headctl", "config", "apply", check=False)
     head.systemctl("start", "clusterware-head-agent.socket", UNIT)
+
+
+def follow_unpacked_files(head):
+    """Put the new inodes and times into the saved failures. tar cannot keep them, and a change counts as a repair."""
+    path = head.path(f"{STATE}/file-failures.json")
+    saved = json.loads(path.read_text())
+    for failure in saved["in_store"]:
+        stat = (head.path(head.store) / base64.b64decode(failure["name"]).decode()).stat()
+        *_, obstacle = ast.literal_eval(failure["status"])
+        failure["status"] = ascii((stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns, obstacle))
+    for failure in saved["in_trash"]:
+        _, slot, _, access = ast.literal_eval(failure["status"])
+        file = head.path(f"{head.store}/.trash/{slot}") / base64.b64decode(failure["name"]).decode()
+        failure["status"] = ascii((file.stat().st_ino, slot, file.stat().st_ctime_ns, access))
+    path.write_text(json.dumps(saved))
+
+
+def repair_trash(head):
+    head.run("chmod", "-R", "u+w", f"{head.store}/.trash")
 
 
 def with_token(head, client, old):
@@ -78,6 +120,11 @@ def check_findings(head, old):
     assert wait_for(ignored_by_id, "the findings of the release")[old["ignored"]]
 
 
+def check_auto_values(head, old):
+    settings = [one for one in head.api("GET", "/head/config").data if AUTO_CONFIG in one["origin"]]
+    assert {f"{one['section']}.{one['key']}": one["value"] for one in settings} == old["auto"]
+
+
 def check_boot_directory(head, old):
     head.run("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--wait")
     assert what_nodes_load(served(head)) == what_nodes_load(old["served"])
@@ -102,7 +149,7 @@ def test_each_release_has_state():
     assert len(ARCHIVES) >= 8
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: f"{path.parts[-3]}-{path.name.partition('.')[0]}")
+@pytest.mark.parametrize("archive", ARCHIVES, ids=archive_id)
 def test_the_state_opens_whole(machines, archive):
     (head, client), old = machines, expected(archive)
     start_with(head, archive)
@@ -129,6 +176,9 @@ def test_the_state_opens_whole(machines, archive):
         if "served" in old:  # Since 0.4.0.
             check_findings(head, old)
             check_boot_directory(head, old)
+        if "auto" in old:  # Since 0.8.0.
+            check_auto_values(head, old)
+            repair_trash(head)
         if "prune" in old:  # Since 0.3.0.
             check_revoked_token(head, client, old)
             check_uploads(head, old)
@@ -143,3 +193,17 @@ def test_the_state_opens_whole(machines, archive):
         before = names(head)
         head.run("cw-headctl", "database", "restore", backup, "--yes")
         assert names(head) == before - {"after-backup", "lost", "on-etcd", "pruned"}
+
+
+@pytest.mark.parametrize("archive", WITH_INCIDENTS, ids=archive_id)
+def test_failed_file_operations_are_reported_until_their_repair(machines, archive):
+    head, _ = machines
+    unpack(head, archive)
+    follow_unpacked_files(head)
+    stuck = head.path(head.store) / STUCK_FILE
+    # The agent forgets the failure of a file that is too young to be unused.
+    wait_for(lambda: time.time() > stuck.stat().st_ctime + 1, "the file to be older than min_age")
+    start(head)
+    assert wait_for_finding(head, "file-operation-failed")["items"] == expected(archive)["failed_files"]
+    repair_trash(head)
+    assert wait_for_finding(head, "file-operation-failed")["items"] == [STUCK_FILE]

@@ -1,0 +1,73 @@
+"""Stored state that ends with time or with a reboot. It is read at the time and in the boot of its recording."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+
+import pytest
+
+from agent.base.state_file import JsonStateFile
+from agent.config import Config, LiveConfig
+from agent.heartbeat import losses
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.records.backup_directory import BackupDirectory
+from agent.services import saved_state
+from agent.services.restart.propagated_stops import PropagatedStops
+from agent.systemd.units import Unit
+from agent.tls.cluster_members import ClusterMembers, Head
+from tests.releases.incidents import CRASHES, STOPPED_SERVICE
+from tests.releases.state import WITH_INCIDENTS, archive_id, expected, unpack_state
+from tests.support.fakes.clock import StillClock
+from tests.support.machine.disks import DISKS
+
+
+@pytest.fixture(params=WITH_INCIDENTS, ids=archive_id)
+def archive(request):
+    return request.param
+
+
+@pytest.fixture
+def clock(archive):
+    clock = StillClock()
+    clock.set_back((clock.now() - datetime.fromisoformat(expected(archive)["recorded_at"])).total_seconds())
+    return clock
+
+
+def test_the_release_that_introduced_this_state_has_recorded_it():
+    assert {"c15d7057-single", "c15d7057-etcd"} <= set(map(archive_id, WITH_INCIDENTS))
+
+
+def test_the_backups_keep_their_marks(archive, clock, tmp_path):
+    old = expected(archive)
+    directory = BackupDirectory(unpack_state(archive, tmp_path) / "backups", clock.now)
+    assert {backup.name: backup.kept_until for backup in directory.list_backups()} == old["kept_until"]
+    assert any(old["kept_until"].values())
+    overwritten = [one["subject"] for one in old["transient_findings"] if one["cause"] == "records-overwritten"]
+    assert [backup.name for backup in directory.list_overwritten()] == overwritten
+    assert bool(overwritten) == (archive.name == "etcd.tar.gz")
+
+
+async def test_the_crashes_still_count(archive, clock, tmp_path):
+    old = expected(archive)
+    uid = old["uid"]
+    head = Head("key", joined=old["records"]["heads"][uid]["joined"])
+    members = ClusterMembers(old["cluster"], uid, {uid: head}, {}, 1, frozenset())
+    detector = FailureDetector(lambda: members, uid, LiveConfig(Config()), clock)
+    file = JsonStateFile(DISKS, unpack_state(archive, tmp_path) / losses.STATE_FILE)
+    history = losses.LossHistory(detector, file, clock)
+    await history.load()
+    history.begin_run()
+    assert history.count_recent() == {uid: CRASHES}
+
+
+async def test_the_unit_that_stopped_a_service_is_still_named(archive, clock, tmp_path):
+    path = unpack_state(archive, tmp_path) / saved_state.STATE_FILE
+    content = json.loads(path.read_text())
+    name = f"{STOPPED_SERVICE}.service"
+    unit = Unit(name, since=content["propagated_stops"][name]["since"])
+    saved = saved_state.SavedStateFile(JsonStateFile(DISKS, path))
+    await saved.load()
+    assert not saved.detect_reboot(content["boot"], clock.now().timestamp())
+    reason = PropagatedStops(None, saved, {name: unit}.get).reason(unit)
+    assert str(reason) == "systemd stopped it because required, which it depends on, was stopped"
