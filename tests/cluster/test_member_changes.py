@@ -25,8 +25,9 @@ from agent.heads.voters import EtcdMemberChange, MemberAction
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse
 from agent.records.etcd.messages import ListedMember, ResponseHeader, StatusResponse
+from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
-from agent.records.record_store import ETCD, Put
+from agent.records.record_store import ETCD, Delete, Put
 from tests.cluster.memory_member import HEADS, MemoryMember, voter
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER
@@ -47,6 +48,7 @@ class FakeEtcd:
         self.silent = {ME}
         self.asked_for_status: list[str] = []
         self.new_leaders: list[int] = []
+        self.changes: list[tuple[str, object]] = []
         self.own_url: str | None = None
         self.version = ""
         self.refusal: Unavailable | None = None
@@ -84,9 +86,10 @@ class FakeEtcd:
     async def cluster_version(self, _url: str) -> str:
         return self.version
 
-    async def change_members(self, *_: object, **__: object) -> None:
+    async def change_members(self, _url: str, action: str, **fields: object) -> None:
         if self.refusal:
             raise self.refusal
+        self.changes.append((action, fields.get("ID")))
 
     async def wait_until_ready(self, *_: object) -> None:
         if self.refusal:
@@ -197,6 +200,19 @@ async def member(tmp_path: Path) -> Member:
     await member.load(ME, PEER)
     del member.etcd.listed[OTHER]
     return member
+
+
+@pytest.mark.parametrize("own_state", ["stays", "gives up its member", "is removed"])
+async def test_only_a_head_that_keeps_its_vote_removes_the_other_of_two(member: Member, own_state: str) -> None:
+    member.etcd.own_url = OWN_URL
+    await member.reconcile()
+    if own_state == "gives up its member":
+        await member.store.commit(Put(Kind.HEAD, ME, to_builtins(replace(HEADS[ME], peer_url=None))))
+    elif own_state == "is removed":
+        await member.store.commit(Delete(Kind.HEAD, ME))
+    await member.registry.load()
+    await member.changer.remove_second_vote(MaintenanceLock(member.store, ME, member.clock, lambda _: False), PEER)
+    assert member.etcd.changes == ([("remove", str(MEMBERS[PEER].id))] if own_state == "stays" else [])
 
 
 async def test_time_without_a_quorum_does_not_count_against_a_silent_member(member: Member) -> None:

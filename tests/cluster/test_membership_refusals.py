@@ -199,6 +199,7 @@ async def test_an_evicted_head_leaves_without_a_write(member: Member, *, knows_i
     revision = member.store.revision
     await member.manager.leave()
     assert (member.store.revision, member.restarts) == (revision, 1)
+    assert member.memberships.current().has_records()
 
 
 async def test_a_resumed_leave_keeps_the_copy_that_it_made_as_a_member(member: Member) -> None:
@@ -209,6 +210,30 @@ async def test_a_resumed_leave_keeps_the_copy_that_it_made_as_a_member(member: M
     await member.manager.claim_interrupted_change()
     await member.manager.resume()
     assert (member.database.copies, member.restarts) == ({}, 1)
+
+
+@pytest.mark.parametrize("has_copy", [False, True])
+async def test_a_head_that_is_left_behind_ends_its_leave_only_with_records(member: Member, *, has_copy: bool) -> None:
+    directory = member.memberships.create(Membership(leaving=True))
+    if has_copy:
+        directory.records_path.touch()
+    member.memberships.begin_change(directory)
+    member.store.staleness = NO_QUORUM
+    member.registry.record_evidence(dict.fromkeys((PEER, OTHER), Evidence.OTHER_CLUSTER))
+
+    async def refuse() -> None:
+        raise Unavailable("no quorum")
+
+    member.database.meanwhile["remove_own_member"] = refuse
+    await member.manager.claim_interrupted_change()
+    with log_lines() as lines:
+        resuming = asyncio.create_task(member.manager.resume())
+        await wait_for(lambda: resuming.done() or "Leave waits for the database" in [line["event"] for line in lines])
+    assert member.restarts == has_copy
+    if not has_copy:
+        await member.manager.recover()
+    await resuming
+    assert member.memberships.current().has_records()
 
 
 @without_waiting

@@ -47,7 +47,10 @@ class Observer:
         self.roster = Roster(members({uid: head() for uid in uids}))
         self.live = LiveConfig(Config())
         self.can_write = True
-        self.detector = FailureDetector(self.roster, ME, self.live, self.clock, "run", lambda: self.can_write)
+        self.is_removed = False
+        self.detector = FailureDetector(
+            self.roster, ME, self.live, self.clock, "run", lambda: self.can_write, lambda: self.is_removed
+        )
         self.changes: list[Change] = []
         self.detector.on_change(self._on_change)
         self.seq = dict.fromkeys(uids, 0)
@@ -128,6 +131,16 @@ def test_the_other_of_two_heads_is_down_without_a_quorum() -> None:
     observer.can_write = False
     observer.wait(5)
     assert (observer[PEER], observer.view().quorum_state) == (DOWN, QuorumState.MINORITY)
+
+
+def test_a_removed_head_does_not_call_the_other_of_two_down() -> None:
+    """Its stale records still list both heads, but the other one has stopped sending heartbeats to it."""
+    observer = Observer(PEER)
+    observer.wait(3, PEER)
+    observer.can_write = False
+    observer.is_removed = True
+    observer.wait(20)
+    assert observer[PEER] is UNKNOWN
 
 
 def test_a_head_that_another_one_hears_is_up(three: Observer) -> None:

@@ -50,6 +50,7 @@ class WatchedManager(SystemdUnitManager):
 @dataclass
 class Machine:
     systemd: FakeSystemd
+    bus: PrivateBus
     manager: WatchedManager
     clock: StillClock
     loops: Loops
@@ -105,7 +106,7 @@ async def machine(tmp_path):
     for name in (ONE, TWO):
         systemd.install(name, Spec(), "enabled")
         await systemd.ended(systemd.start(name))
-    yield Machine(systemd, WatchedManager(DISKS, bus.address), StillClock(), Loops(DISKS), MemoryState())
+    yield Machine(systemd, bus, WatchedManager(DISKS, bus.address), StillClock(), Loops(DISKS), MemoryState())
     await systemd.close()
     bus.stop()
 
@@ -133,6 +134,24 @@ async def test_a_restart_that_only_reset_the_failure_is_repeated_unless_somebody
         await machine.reaches(TWO, "active")
         await machine.reaches(ONE, "inactive" if is_stopped else "active")
         assert supervisor.restarter.restart_counts[ONE].starts == (1 if is_stopped else 2)
+
+
+async def test_a_service_that_is_stopped_during_the_last_decision_is_not_restarted(machine):
+    stopped = asyncio.Event()
+
+    class SlowManager(WatchedManager):
+        async def system_state(self):
+            if supervisor.restarter.is_restarting(ONE) and not stopped.is_set():
+                await machine.systemd.ended(machine.systemd.stop(ONE))
+                await wait_for(lambda: supervisor.unit(ONE).stop_requested)
+                stopped.set()
+            return await super().system_state()
+
+    machine.manager = SlowManager(DISKS, machine.bus.address)
+    async with machine.agent() as supervisor:
+        await machine.crash(ONE)
+        await wait_for(lambda: stopped.is_set() and not supervisor.restarter.is_restarting(ONE))
+    assert "StartUnit" not in machine.systemd.calls
 
 
 async def test_a_request_at_any_moment_of_a_decision_does_not_end_later_restarts(machine):
