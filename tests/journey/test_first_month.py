@@ -330,6 +330,7 @@ class Month:
         she = self.she
         one = self.one
         she.types("files usage")
+        she.skips("--recursive", "--overrule", because="test_full_disk.py has the store of the example")
         assert "Pruned" not in she.types("images prune")
         pruned = she.types("images prune", own={"30d": "1s"})
         assert "compute-2" not in names(one, "images")
@@ -340,7 +341,7 @@ class Month:
             wait_for(lambda head=head: "rescue.iso" in unused(head), "the file to be unused", SECONDS, 1)
         assert "rescue.iso" in she.types("cw-headctl files unused")
         she.types("--all-heads files rm")
-        she.types("files restore")
+        she.types("files restore", own={"NAME": "rescue.iso"})
         assert [head.path(f"{STORE}/rescue.iso").exists() for head in self.all] == [True, False, False]
         for head in self.all:
             she.types("files empty-trash", head)
