@@ -13,6 +13,7 @@ import os
 import re
 import socket
 import struct
+from contextlib import suppress
 from pathlib import Path
 
 _SIOCGIFCONF = 0x8912
@@ -66,6 +67,20 @@ def reachable_addresses() -> tuple[str, ...]:
 def expiring_addresses() -> frozenset[str]:
     """Return the IPv6 addresses that have a lifetime. That of an IPv4 address can only be read with netlink."""
     return frozenset(address for address, flags in _ipv6_addresses() if not flags & _PERMANENT_FLAG)
+
+
+def own_subnets() -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+    """Return the networks that this head reaches without a gateway (proc_net(5))."""
+    subnets = []
+    for row in _read_words(Path("/proc/net/route"))[1:]:
+        # Counted from the end: the name of an interface can have any characters.
+        with suppress(IndexError, ValueError):
+            target, gateway, mask = (socket.ntohl(int(row[column], 16)) for column in (-10, -9, -4))
+            if mask and not gateway:
+                subnets.append(ipaddress.ip_network((target, mask.bit_count())))
+    for address, _, length, *_ in _read_words(_IF_INET6):
+        subnets.append(ipaddress.ip_network((bytes.fromhex(address), int(length, 16)), strict=False))
+    return subnets
 
 
 def addresses_in(network: str) -> tuple[str, ...]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from agent.base.addresses import own_subnets
+from agent.base.advice import Text
 from agent.base.state_directory import StateDirectory
 from agent.cluster import removal_routes
 from agent.cluster.ca import routes as ca_routes
@@ -16,6 +18,7 @@ from agent.cluster.etcd_member.metrics import member_metrics
 from agent.cluster.etcd_member.vote_keeper import VoteKeeper
 from agent.cluster.findings import cluster_checks
 from agent.cluster.join.client import JoinClient
+from agent.cluster.join.firewall import advise_firewall
 from agent.cluster.join.server import JoinServer
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lifecycle.diverged_member import restart_if_diverged
@@ -69,6 +72,11 @@ def build_cluster(
     async def check_not_copy(record: Head) -> None:
         await check_not_cloned(runtime.disks, database.identity(), record, runtime.run_id, clock, "Then join again")
 
+    def advise_ports(url: str) -> Text:
+        if certificate.problem:
+            return ""
+        return advise_firewall(runtime.live.config, certificate.identity(), url, own_subnets())
+
     membership = MembershipManager(
         runtime.disks,
         database.memberships,
@@ -76,7 +84,7 @@ def build_cluster(
         store,
         database,
         registry,
-        JoinClient(client, clock),
+        JoinClient(client, clock, advise_ports),
         backups,
         clock,
         runtime.restart,

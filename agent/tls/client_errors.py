@@ -25,6 +25,8 @@ class Failure(Enum):
     UNTRUSTED = auto()
     HANDSHAKE = auto()
     REFUSED = auto()
+    REJECTED = auto()
+    """firewalld's answer. The kernel reports the same for a neighbour that is off."""
     UNREACHABLE = auto()
     TIMED_OUT = auto()
     INTERRUPTED = auto()
@@ -38,7 +40,8 @@ _WORDING = {
     Failure.UNRESOLVED: "the name {} does not resolve",
     Failure.WRONG_CERTIFICATE: "its certificate is not the right one: {}",
     Failure.UNTRUSTED: "its certificate is not issued by the expected CA: {}",
-    Failure.REFUSED: "the connection is refused: nothing listens there",
+    Failure.REFUSED: "the connection is refused: nothing listens there, or a firewall rejects it",
+    Failure.REJECTED: "it is switched off, or a firewall rejects the connection ({})",
     Failure.UNREACHABLE: (
         "no answer to the attempt to connect: it is switched off, a firewall is in between, or the MTU is wrong"
     ),
@@ -81,6 +84,8 @@ def classify_error(err: BaseException) -> tuple[Failure, str]:
             return Failure.HANDSHAKE, "the server does not speak TLS as a head agent does"
         case OSError(errno=errno.ECONNREFUSED):
             return Failure.REFUSED, os.strerror(errno.ECONNREFUSED)
+        case aiohttp.ClientConnectorError(errno=errno.EHOSTUNREACH | errno.EACCES as number):  # IPv4, IPv6
+            return Failure.REJECTED, os.strerror(number)
         case aiohttp.ClientConnectorError(errno=errno.ETIMEDOUT) | aiohttp.ConnectionTimeoutError():
             return Failure.UNREACHABLE, os.strerror(errno.ETIMEDOUT)
         case TimeoutError():

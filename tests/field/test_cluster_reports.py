@@ -12,6 +12,7 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, failing, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.network import FIREWALLS
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
 
@@ -226,10 +227,11 @@ class TestTwoHeads:
         recovers(cluster)
         assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
 
-    def test_firewall_of_a_head_accepts_no_connections(self, cluster: Cluster) -> None:
+    @pytest.mark.parametrize("firewall", FIREWALLS)
+    def test_firewall_of_a_head_accepts_no_connections(self, cluster: Cluster, firewall: str) -> None:
         """Seen in a trial. The head receives no heartbeats, and no third head can say that the other one is up."""
         other, head = cluster.heads
-        with cluster.run.network.dropped(head.name, "-i eth0 -p tcp --syn"):
+        with cluster.run.network.dropped(head.name, "-i eth0 -p tcp --syn", FIREWALLS[firewall]):
             before = len(head.journal())
             head.systemctl("restart", UNIT)
             wait_for(lambda: re.search("Head is down|do not arrive", head.journal()[before:]), "the warning", 60)

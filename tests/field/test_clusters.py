@@ -27,6 +27,7 @@ from tests.support.heads.cluster import (
     wait_for_etcd,
 )
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.network import FIREWALLS
 from tests.support.heads.operations import copied_state, replace_state
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
@@ -237,11 +238,12 @@ def test_two_versions_of_etcd(cluster: Cluster) -> None:
     cluster.settled(seconds=60)
 
 
-def test_closed_port_is_named(cluster: Cluster) -> None:
+@pytest.mark.parametrize("firewall", FIREWALLS)
+def test_closed_port_is_named(cluster: Cluster, firewall: str) -> None:
     """A firewall around one head lets only the agents through."""
     head = cluster.heads[2]
     head.run("cw-headctl", "leave", "--yes")
-    with cluster.run.network.closed(head.name, 52392):
+    with cluster.run.network.closed(head.name, 52392, FIREWALLS[firewall]):
         head.run("cw-headctl", "join", *cluster.invitation(cluster.heads[0]), "--force")
         wait_for(
             lambda: "at the ports 52390 and 52392" in head.run("cw-headctl", "doctor", check=False).stdout, "it", 60

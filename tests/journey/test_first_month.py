@@ -157,7 +157,7 @@ class Month:
         she = self.she
         one, two, three = self.all
         network = f"{NETWORK}.0/24"
-        she.skips("firewall-cmd --permanent", "firewall-cmd --reload", because="she uses ufw")
+        she.skips("port=52390", "port=52392", "firewall-cmd --reload", because="she uses ufw")
         she.runs("apt-get install ufw", one)
         she.types("ufw allow", own={"10.1.0.0/16": network})
         for head in self.all:
@@ -234,7 +234,14 @@ class Month:
         she.skips("dnf install", "/etc/nginx/default.d", "'/srv/boot(", "'/srv/images(", because=NOT_RHEL)
         she.skips("restorecon -R /srv", "undionly.kpxe", "snponly.efi", "restorecon -R /var", because=NOT_RHEL)
         she.skips(
-            "tftp-root=", "interface=", "--add-service", "firewall-cmd --reload", "enable --now", because=NOT_RHEL
+            "tftp-root=",
+            "interface=",
+            "--add-service",
+            "name=tftp",
+            "name=http",
+            "firewall-cmd --reload",
+            "enable --now",
+            because=NOT_RHEL,
         )
         for head in self.all:
             for words in ("setup --boot", "apt-get install", "examples=", "nginx-boot.conf", "reload nginx"):

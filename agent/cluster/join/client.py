@@ -7,7 +7,7 @@ import binascii
 import hashlib
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeVar
@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from agent import __version__
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Text, ctl
 from agent.base.checksums import parse_sha256
 from agent.base.environment import Clock
 from agent.base.errors import (
@@ -43,11 +43,14 @@ from agent.heartbeat.message import PROTOCOL
 from agent.peers.membership_state import Evidence, OwnMembership
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.tls.client_errors import Failure, classify_error
 from agent.tls.cluster_members import Head
 
 T = TypeVar("T")
 
 _PEM_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
+_BLOCKED = (Failure.REJECTED, Failure.REFUSED, Failure.UNREACHABLE)
+"""What a firewall can cause."""
 _ERRORS_BY_STATUS: Mapping[int, type[AgentError]] = {
     400: InvalidValue,
     401: Forbidden,  # The token is the other cluster's, so the client of this head is not unauthorized.
@@ -77,7 +80,11 @@ class JoinParameters:
 class JoinClient:
     """Sends the requests. Every method raises Unavailable if the head of the cluster does not answer."""
 
-    def __init__(self, client: PinnedCaClient, clock: Clock) -> None:
+    def __init__(
+        self, client: PinnedCaClient, clock: Clock, advise_firewall: Callable[[str], Text] = lambda _: ""
+    ) -> None:
+        """`advise_firewall` takes the URL of the other head."""
+        self._advise_firewall = advise_firewall
         self._client = client
         self._clock = clock
 
@@ -90,6 +97,9 @@ class JoinClient:
         try:
             answer, time = await self._client.probe(parameters.url)
         except Unavailable as err:
+            failure, _ = classify_error(err.__cause__ or err)
+            if failure in _BLOCKED and (advice := self._advise_firewall(parameters.url)):
+                raise Unavailable(Message.of(err, advice), code=err.code) from err
             raise Unavailable(
                 Message(
                     "{}. To join through another head, run there: {}",
@@ -123,6 +133,9 @@ class JoinClient:
         answer = await self._client.request(
             endpoint.url, endpoint.ca_pem, token, "POST", ADD_HEAD.path, request, head=uid
         )
+        if (answer.status, answer.code) == (409, "unreachable"):  # That head cannot reach this one.
+            reason = Message("cannot join: the cluster refused: {}", answer.reason)
+            raise Conflict(Message.of(reason, self._advise_firewall(endpoint.url)), code=answer.code)
         return _decode_answer(answer, JoinResponse, "the cluster's answer is invalid")
 
 

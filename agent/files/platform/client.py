@@ -64,7 +64,7 @@ _WORDING = {
     Failure.UNTRUSTED: "its certificate is not trusted: {}",
     Failure.HANDSHAKE: "the server does not speak TLS",
     Failure.INTERRUPTED: "the connection broke before the answer was complete",
-    **dict.fromkeys((Failure.REFUSED, Failure.UNREACHABLE, Failure.SYSTEM), "cannot connect: {}"),
+    **dict.fromkeys((Failure.REFUSED, Failure.REJECTED, Failure.UNREACHABLE, Failure.SYSTEM), "cannot connect: {}"),
 }
 
 

@@ -31,6 +31,7 @@ _WORDING = {
     Failure.UNTRUSTED: "its certificate is not valid here: {}",
     Failure.HANDSHAKE: "it does not speak TLS there, or no version that this head accepts",
     Failure.REFUSED: "the connection is refused: no process listens there",
+    Failure.REJECTED: "cannot connect: {}",
     Failure.UNREACHABLE: "cannot connect: {}",
     Failure.INTERRUPTED: "it closes the connection without an answer",
     Failure.SYSTEM: "cannot connect: {}",

@@ -14,6 +14,8 @@ from itertools import permutations
 from pathlib import Path
 
 NETWORK = "10.77.0"
+FIREWALLS = {"drop": "DROP", "firewalld": "REJECT --reject-with icmp-admin-prohibited"}
+"""Targets of iptables, for `closed` and `dropped`."""
 RESERVED = "/net/ipv4/ip_local_reserved_ports"
 SYSCTL = Path(__file__).parents[3] / "packaging/system/clusterware-head-agent.sysctl"
 
@@ -102,12 +104,12 @@ class Network:
             self._ip("link set br0 up")
 
     @contextmanager
-    def closed(self, head: str, port: int) -> Iterator[None]:
+    def closed(self, head: str, port: int, target: str = "DROP") -> Iterator[None]:
         """Drop all packets to a TCP port, from and to a head, during the block."""
 
         def change(verb: str) -> None:
             for chain in ("INPUT", "OUTPUT"):
-                rule = f"{verb} {chain} -p tcp --dport {port} -j DROP"
+                rule = f"{verb} {chain} -p tcp --dport {port} -j {target}"
                 self._do("ip", "netns", "exec", head, "iptables", *rule.split(), stdin="")
 
         change("-A")
@@ -117,9 +119,9 @@ class Network:
             change("-D")
 
     @contextmanager
-    def dropped(self, head: str, match: str) -> Iterator[None]:
+    def dropped(self, head: str, match: str, target: str = "DROP") -> Iterator[None]:
         """Drop the packets to a head that match these options of iptables, during the block."""
-        iptables, rule = ("ip", "netns", "exec", head, "iptables"), ("INPUT", *match.split(), "-j", "DROP")
+        iptables, rule = ("ip", "netns", "exec", head, "iptables"), ("INPUT", *match.split(), "-j", *target.split())
         self._do(*iptables, "-A", *rule, stdin="")
         try:
             yield

@@ -1,0 +1,46 @@
+"""The advice for a join that a firewall may have blocked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from itertools import product
+from urllib.parse import urlsplit
+
+from agent.base.advice import Message, command
+from agent.config import Config
+from agent.tls.identity import HeadIdentity
+
+
+def advise_firewall(
+    config: Config, own: HeadIdentity, url: str, subnets: Iterable[IPv4Network | IPv6Network]
+) -> Message:
+    """Return a sentence that opens the heads' ports between this head and the one at `url`. Empty on loopback.
+
+    The other head's etcd is assumed to have the same port. `subnets` are those of this head's interfaces.
+    """
+    networks = sorted(subnets, key=lambda network: -network.prefixlen)
+    with suppress(ValueError):  # It is empty, or an interface.
+        networks.insert(0, ip_network(config.heads.network, strict=False))
+    sources = []
+    for host in (own.address, urlsplit(url).hostname):
+        with suppress(ValueError):  # It is a name.
+            address = ip_address(host or "")
+            sources.append(next((network for network in networks if address in network), ip_network(address)))
+    sources = list(dict.fromkeys(sources))
+    if not sources or any(source.is_loopback for source in sources):
+        return Message()
+    ports = {urlsplit(agent_url).port or 443 for agent_url in (url, own.url) if agent_url}
+    if not config.etcd.endpoints:
+        ports.add(config.etcd.peer_port)
+    rules = (
+        f"--add-rich-rule=rule family=ipv{source.version} source address={source} port port={port} protocol=tcp accept"
+        for source, port in product(sources, sorted(ports))
+    )
+    return Message(
+        ". Each head must accept the TCP ports {} from {}. With firewalld, run on both heads: {}",
+        " and ".join(map(str, sorted(ports))),
+        " and ".join(map(str, sources)),
+        command("firewall-cmd", "--permanent", *rules, root=True).then(command("firewall-cmd", "--reload")),
+    )
