@@ -30,6 +30,11 @@ def unescape_non_utf8(escaped: str) -> str:
     return re.sub(r"\\x([89a-f][0-9a-f])", lambda byte: chr(0xDC00 + int(byte[1], 16)), escaped)
 
 
+def is_within(path: str, directory: str) -> bool:
+    """Return whether a path is a directory, or below it. The directory of the store is empty."""
+    return not directory or path == directory or path.startswith(f"{directory}/")
+
+
 def quoted_path(path: str) -> Part:
     """Return a path of this head for a message, as a shell takes it."""
     return Part("path", shell_quote(path))

@@ -60,11 +60,14 @@ async def remove_unused(request: RequestContext, files: FileService) -> Result[l
     return await _remove(request, files, None)
 
 
-@Route(REMOVE_FILES, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force", "overrule"))
+@Route(REMOVE_FILES, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force", "overrule", "recursive"))
 async def remove_named(
     request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
 ) -> Result[list[StoredFile]]:
-    """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps."""
+    """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps.
+
+    With `recursive` or `overrule`, a directory in `filenames` stands for the files below it.
+    """
     allow_plan_of_files(request)
     body = await request.body_as(REMOVE_FILES.body)
     if body.plan is not UNSET:
@@ -99,12 +102,15 @@ async def _remove(
     dry_run = request.flag("dry_run")
     force = request.flag("force")
     overrule = filenames is not None and request.flag("overrule")
+    recursive = filenames is not None and request.flag("recursive")
     with _question_of(request):
-        removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
+        removal = await files.remove(
+            filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule, recursive=recursive
+        )
     meta = await asyncio.to_thread(lambda: removal.meta)
     request.audit_fields |= {"files": len(removal.removed), "bytes": meta["bytes"]}
     # A file that is young or protected was a target only if the request names it.
-    spared = sum(1 for file in removal.search.kept if filenames is not None or file.failed)
+    spared = removal.search.unlisted + sum(1 for file in removal.search.kept if filenames is not None or file.failed)
     request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=spared + len(removal.kept))
     return Result(removal.removed, meta={**meta, **(plan_meta(request) if dry_run else {})})
 

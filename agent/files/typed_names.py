@@ -25,6 +25,16 @@ async def resolve_typed_names(disks: Disks, typed: Iterable[str], root: Path) ->
     return await disks.store.attempt(f"use the file store {root}", lambda: names_in_store(typed, root))
 
 
+async def resolve_typed_directory(disks: Disks, typed: str, root: Path) -> str:
+    """Return a name relative to the store, which is empty for the store itself. Raises DiskHangs."""
+
+    def resolve() -> str:
+        roots = store_paths(root)
+        return "" if str(PurePosixPath(typed)) in (".", *roots) else _name_in_store(typed, roots)
+
+    return await disks.store.attempt(f"use the file store {root}", resolve)
+
+
 def _name_in_store(name: str, roots: Sequence[str]) -> str:
     path = PurePosixPath(name)
     if path.is_absolute() and "\0" not in name:

@@ -73,6 +73,8 @@ class KeptGroup(Struct, frozen=True):
     """The uid of the head that has the text file, if that is another one."""
     overrule: str | None = None
     """`first` or its directory, if `overrule` would remove it. Only the largest groups are tested."""
+    largest: str | UnsetType | None = UNSET
+    """The largest file. Null if the files are too many to measure."""
 
 
 class OverruledReference(Struct, frozen=True):
@@ -114,6 +116,41 @@ class UnaskedHead(Struct, frozen=True):
 
     uid: str
     reason: str
+
+
+class UsageEntry(Struct, frozen=True, kw_only=True):
+    """A file or directory. `needed`, `guessed`, `unused` and `other` are bytes on the disk, and add up to `size`."""
+
+    name: str
+    """The path from the top of the store, which itself is `.`."""
+    is_directory: bool
+    files: int
+    size: int
+    needed: int
+    guessed: int
+    unused: int
+    other: int
+    """Of files that stay for another reason, such as `files.keep` or their age."""
+    reason: str | None
+    """The main reason why files stay. Null if all are unused."""
+    other_reason: str | None
+    """The main reason of `other`."""
+
+
+class DirectoryUsage(Struct, frozen=True, kw_only=True):
+    """What takes the space in one directory of the store."""
+
+    total: UsageEntry
+    entries: list[UsageEntry]
+    """The largest 100 of `entries_total`, the largest first."""
+    entries_total: int
+    has_unused_images: bool
+    """Whether only unused images keep some of the files."""
+    trash: int
+    """For the top of the store, the bytes in the trash, which are not in `total`. Otherwise 0."""
+    unmeasured: list[str]
+    """Directories whose files are not all counted: at most 100."""
+    unasked: list[UnaskedHead]
 
 
 class DanglingLink(Struct, frozen=True):
@@ -231,6 +268,8 @@ class UnusedMeta(Totals):
     """Large directories, each with a final slash, and files that were not searched for references: at most 1000."""
     dangling: NotRequired[list[DanglingLink]]
     """The links to the files in `data`."""
+    directories: NotRequired[list[str]]
+    """The highest directories whose files are all in `data`."""
 
 
 class RemovalMeta(UnusedMeta):
@@ -282,6 +321,7 @@ REMOVE_UNUSED = Endpoint("DELETE", "/head/files/unused", list[StoredFile], meta=
 REMOVE_FILES = Endpoint("POST", "/head/files/remove", list[StoredFile], body=RemoveFilesRequest, meta=RemovalMeta)
 SEARCH_PROGRESS = basic_endpoints.SEARCH_PROGRESS.typed(Progress | None)
 LIST_REFERENCES = Endpoint("GET", "/head/files/references", list[FileReferrer])
+MEASURE_DIRECTORY = Endpoint("GET", "/head/files/usage/entries", DirectoryUsage)
 ACCEPT_EMPTY = Endpoint("POST", "/head/files/accept-empty", str, body=AcceptEmptyRequest, meta=Changed)
 LIST_TRASH = Endpoint("GET", "/head/files/trash", list[TrashEntry], meta=TrashMeta)
 RESTORE_FILES = Endpoint("POST", "/head/files/restore", list[TrashEntry], body=RestoreFilesRequest, meta=Totals)

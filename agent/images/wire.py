@@ -72,6 +72,12 @@ class Share(Struct, frozen=True):
     bytes: int
 
 
+class StoreUsageMeta(TypedDict):
+    """`has_entries` says that this agent answers GET /head/files/usage/entries."""
+
+    has_entries: NotRequired[bool]
+
+
 class StoreUsage(Struct, frozen=True):
     """What uses the store's disk. The bytes of the five shares, `other` and `free` add up to `size`."""
 
@@ -206,7 +212,7 @@ LIST_UNUSED_IMAGES = Endpoint("GET", "/images/unused", list[ImageUsage], meta=Un
 PRUNE = Endpoint("POST", "/images/prune", PruneResult, body=PruneRequest)
 UNDO_PRUNE = Endpoint("POST", "/images/restore", UndoResult, body=RestoreImagesRequest)
 LIST_NEEDED = Endpoint("GET", "/head/images/needed", dict[str, str])
-MEASURE_STORE = Endpoint("GET", "/head/files/usage", StoreUsage)
+MEASURE_STORE = Endpoint("GET", "/head/files/usage", StoreUsage, meta=StoreUsageMeta)
 
 
 Fields = dict[str, Any]

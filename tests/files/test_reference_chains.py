@@ -11,7 +11,12 @@ async def test_each_file_that_a_text_names_is_listed_with_the_strength_of_its_ch
     setup = make_site(text, "a.img", "b.iso", "repo/a.rpm", "z.img")
     setup.store.put("post.sh", f"{URL}/z.img".encode())
     uses = await setup.all_references.iter_all_uses()
-    assert [(use.filename, use.guess) for use in uses] == [("a.img", False), ("post.sh", True), ("z.img", True)]
+    assert [(use.filename, use.guess) for use in uses] == [
+        ("a.img", False),
+        ("ks/node.ks", False),
+        ("post.sh", True),
+        ("z.img", True),
+    ]
 
 
 async def test_all_roots_that_name_a_text_are_listed():

@@ -20,10 +20,11 @@ async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[Image
         yield site
 
 
-async def test_a_directory_is_removed_only_with_overrule(site: ImageSite) -> None:
+@pytest.mark.parametrize("flag", ["overrule", "recursive"])
+async def test_a_directory_is_removed_only_with_a_flag(site: ImageSite, flag: str) -> None:
     body = {"filenames": ["old"]}
     assert await site.data("POST", "/head/files/remove?force=1", body) == []
-    assert len(await site.data("POST", "/head/files/remove?force=1&overrule=1", body)) == 1
+    assert len(await site.data("POST", f"/head/files/remove?force=1&{flag}=1", body)) == 1
 
 
 async def test_without_a_quorum_the_trash_is_emptied_only_with_force(

@@ -128,7 +128,7 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
     head.write("/root/saved.json", '{"records": []}')
     has = HAS[commit]
     lacks = [command for command in (*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER) if command not in has]
-    for command in lacks:
+    for command in (*lacks, "files usage .", "files rm --recursive old.iso --yes"):
         run(command, FAILED, USAGE, says="another version")
     for command in has:
         run(command, OK, DEGRADED)

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from agent.base.advice import Text
 from agent.files.batches import sort_in_batches
-from agent.files.paths import escape_non_utf8
+from agent.files.paths import escape_non_utf8, is_within
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.edge import Edge, Match, Strength
 from agent.files.references.match.store_index import StoreIndex, iter_parents, parent_of
@@ -76,6 +76,16 @@ class Mark:
         """The last edge that is a guess. None if all are certain."""
         return self if self.is_guess else self.before and self.before.cause
 
+    @property
+    def guess_count(self) -> int:
+        """The number of guesses on the way from the root."""
+        return sum(mark.is_guess for mark in self.chain)
+
+    def trace_out_of(self, directory: str) -> Mark:
+        """Return this guess, or if its text is in a directory, the earlier guess that leads there."""
+        earlier = self.before and self.before.cause
+        return earlier.trace_out_of(directory) if earlier and is_within(self.source.path, directory) else self
+
 
 class Marks:
     """The best way to each path from some roots."""
@@ -93,10 +103,24 @@ class Marks:
             return self.paths.get(filename)
         return _choose(map(self.paths.get, (*iter_signed_files(filename), *iter_parents(filename))))
 
-    def group_files(self) -> Iterator[tuple[Mark | None, Sequence[str]]]:
-        """Yield all files of the scan with their marks. Those of a directory come together, if it decides for all."""
+    def find_cause(self, filename: str, mark: Mark) -> Mark | None:
+        """Return the guess that explains a file with this mark, or None if the file is needed for certain.
+
+        A tree's own texts, such as `.treeinfo`, count only because a guess leads into the tree. That one explains it.
+        """
+        cause = mark.cause
+        if cause is None or cause.before is None or cause.before.cause is None:
+            return cause
+        above = ((path, self.paths[path].cause) for path in iter_parents(filename) if path and path in self.paths)
+        causes = [cause, *(guess.trace_out_of(path) for path, guess in above if guess)]
+        return min(causes, key=attrgetter("guess_count"))
+
+    def group_files(self, top: str = "") -> Iterator[tuple[Mark | None, Sequence[str]]]:
+        """Yield the files below `top` with their marks. Those of a directory come together, if it decides for all."""
         mixed = set(map(parent_of, self.paths))
-        for directory, files in self._index.files.items():
+        by_directory = self._index.files
+        for directory in filter(by_directory.__contains__, self._index.walk(top)) if top else by_directory:
+            files = by_directory[directory]
             checkpoint(f"{directory}/")
             mark = _choose(map(self.paths.get, (directory, *iter_parents(directory))))
             is_certain = mark is not None and mark.cause is None
@@ -220,15 +244,17 @@ class Graph:
                 found += self._list_chains_to(named, source, is_certain=any(match.is_certain for match in matches))
         return found
 
-    def iter_named_by_texts(self) -> Iterator[FileReferrer]:
-        """Return a chain for each file that a text file names, sorted by file. A pattern is left out: it may fit all.
+    def iter_named_by_texts(self, fields: Iterable[Source] = ()) -> Iterator[FileReferrer]:
+        """Return a chain for each file that a text file or one of these fields names, sorted by file.
+
+        A pattern is left out: it may fit all.
 
         Under an alias, each of n texts may name n namesakes. The words share that set of paths, so this call is linear,
         and the iterator makes the chains one by one.
         """
         by_targets: dict[frozenset[str], list[_Mention]] = {}
         texts = sorted((source for source in self.marks.texts if source.path), key=lambda source: source.path)
-        for position, source in enumerate(texts):
+        for position, source in enumerate((*fields, *texts)):
             roots, through = self._trace(source)
             for _, match in source.edges:
                 if not match.is_pattern:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
@@ -33,6 +33,12 @@ class ReferenceSearch:
     """If the other heads were asked: those whose texts are not known, or only from an earlier answer."""
     unanswered: Sequence[str] = ()
     """The uids of those among them that should have answered. They may need any file."""
+    incomplete: Collection[str] = ()
+    """The directories of which the scan has only some files, because of `[files] unsearched`."""
+
+    def list_unscanned(self) -> list[str]:
+        """Return the directories that may have more files than the scan has found."""
+        return [*self.incomplete, *(directory.filename for directory in self.scan.skipped)]
 
     def list_files(self) -> Iterator[str]:
         """Yield all files of the store."""
@@ -60,9 +66,9 @@ class ReferenceSearch:
         return reasons
 
     def find_guesses(self, filenames: Iterable[str]) -> dict[str, Mark]:
-        """Return those files of the store that only guesses keep, each with the last of these."""
+        """Return those files of the store that only guesses keep, each with the one that explains it."""
         marks = ((name, self.graph.marks.find(name)) for name in filenames)
-        causes = {name: mark.cause for name, mark in marks if mark and mark.cause}
+        causes = {name: cause for name, mark in marks if mark and (cause := self.graph.marks.find_cause(name, mark))}
         return {name: cause for name, cause in causes.items() if name in self.graph.index.files_named(name)}
 
     def explain_released(self, filename: str, *, is_overruled: bool = False) -> Text | None:
@@ -73,13 +79,13 @@ class ReferenceSearch:
         return self.graph.former_roots.get(mark.source, _NAMED_BY_FORMER_TEXT)
 
     def divide(self) -> tuple[list[str], dict[Mark, list[str]]]:
-        """Return the files to which nothing leads, and those that only guesses keep, by the last of these."""
+        """Return the files to which nothing leads, and those that only guesses keep, by the explaining guess."""
         unreferenced: list[str] = []
         guessed: dict[Mark, list[str]] = {}
         for mark, files in self.graph.marks.group_files():
             if mark is None:
                 unreferenced += files
-            elif cause := mark.cause:
+            elif cause := self.graph.marks.find_cause(files[0], mark):
                 guessed.setdefault(cause, []).extend(files)
         return unreferenced, guessed
 

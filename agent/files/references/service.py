@@ -17,7 +17,7 @@ from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, OnIOError, ScanResult, ignore_io_error
-from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
+from agent.files.objects.filename_fields import is_free_text, iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
 from agent.files.paths import escape_non_utf8
 from agent.files.references.boot_urls import OverruledTarget, find_overruled_targets
@@ -177,7 +177,16 @@ class References:
             if not fields:
                 raise
             return iter(fields)
-        return chain(fields, await asyncio.to_thread(graph.iter_named_by_texts))
+
+        def find_others() -> Iterator[FileReferrer]:
+            listed = {(use.kind, use.uid, use.field) for use in fields}
+            return graph.iter_named_by_texts(
+                root
+                for root, use in graph.roots.items()
+                if not root.path and not is_free_text(use.field) and (use.kind, use.uid, use.field) not in listed
+            )
+
+        return chain(fields, await asyncio.to_thread(find_others))
 
     async def uses(self, filename: str) -> list[FileReferrer]:
         """Return the roots that lead to this file.
@@ -335,7 +344,9 @@ class References:
         )
         if self._followed_links is not None:
             self._followed_links = await asyncio.to_thread(select_followed_links, inputs.links.current, built.graph)
-        return ReferenceSearch(built.graph, scan, inputs.objects, built.fields, state.overruled, built.unread)
+        return ReferenceSearch(
+            built.graph, scan, inputs.objects, built.fields, state.overruled, built.unread, incomplete=inputs.incomplete
+        )
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns | None:
         if not keep:

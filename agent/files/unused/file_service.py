@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import cast
 
 import structlog
-from msgspec import UNSET, structs
 
-from agent.base.advice import Message, Text, ctl, operands
+from agent.base.advice import Text
 from agent.base.disk_usage import DiskUsage
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
@@ -25,13 +24,14 @@ from agent.files.failures import FailedRemoval, FileFailures
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
-from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.match.store_index import StoreIndex, iter_parents
+from agent.files.paths import escape_non_utf8
 from agent.files.references.service import References
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
+from agent.files.unused.directories import is_named
+from agent.files.unused.directory_usage import DirectoryMeter
 from agent.files.unused.disk_space import DiskSpace
 from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta
-from agent.files.unused.guessed_files import GuessedFiles, describe_file, describe_overruled
+from agent.files.unused.named_files import select_named
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile, RemovalMeta, StoredFile
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
@@ -114,6 +114,7 @@ class FileService:
         self.finder = UnusedFileFinder(store, references, live, clock, self.failures)
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)
+        self.directories = DirectoryMeter(store, references, self.finder)
         self.missing = MissingFiles(store, references, live.config.files.root)
         self.trash = TrashService(
             store, references, lock, live, clock, is_clock_synchronized, select_spares, self.failures
@@ -146,18 +147,19 @@ class FileService:
         dry_run: bool = False,
         force: bool = False,
         overrule: bool = False,
+        recursive: bool = False,
     ) -> RemovalResult:
         """Move the unused files to the trash, or only those that are in `filenames`.
 
-        A named file stays if `modified` has another time for it than the store. With `overrule`, no guess keeps it,
-        and a directory stands for all files below it.
+        A named file stays if `modified` has another time for it than the store. With `overrule`, no guess keeps it.
+        With that or `recursive`, a directory stands for all files below it.
 
         Raises Conflict before any change: `busy` during another removal, and `suspicious` without `force` if so many
         files would go that it looks like a mistake. Conflict or Unavailable can also end a removal in the middle. Then
         `data` has the files that were removed.
         """
         if dry_run:
-            search = await self._search(filenames, modified or {}, overrule=overrule)
+            search = await self._search(filenames, modified or {}, overrule=overrule, recursive=recursive)
             refusal = None if force else _safety_refusal(search)
             return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
         work = "remove unused files"
@@ -166,7 +168,7 @@ class FileService:
                 async with self._maintenance_lock.hold(work) as lock:
                     await self._store.prepare_removal()
                     await self._maintenance_lock.settle_commits()  # The search keeps the files of unsettled ones.
-                    search = await self._search(filenames, modified or {}, overrule=overrule)
+                    search = await self._search(filenames, modified or {}, overrule=overrule, recursive=recursive)
                     refusal = _safety_refusal(search)
                     if refusal and not force:
                         raise Conflict(f"{refusal} (An HTTP client confirms that with ?force=1.)", code="suspicious")
@@ -274,38 +276,19 @@ class FileService:
         await self.trash.maintain()
 
     async def _search(
-        self, filenames: Collection[str] | None, modified: Mapping[str, str], *, overrule: bool
+        self, filenames: Collection[str] | None, modified: Mapping[str, str], *, overrule: bool, recursive: bool
     ) -> SearchResult:
         """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
-        is_wanted = None if filenames is None else partial(_is_named, filenames)
+        is_wanted = None if filenames is None else partial(is_named, filenames)
         search = await self.finder.find(ask=True, is_wanted=is_wanted)
         if filenames is not None:
-            search = await self._select_named(search, filenames, modified, overrule=overrule)
+            search = await select_named(
+                self.finder, search, filenames, modified, overrule=overrule, recursive=recursive
+            )
         # Also in a dry run: the plan leaves these files out, so no later request names them.
         with caused_by(FileEventCause.REMOVAL):
             self.failures.report_removal(search.failed)
         return search
-
-    async def _select_named(
-        self, search: SearchResult, filenames: Collection[str], modified: Mapping[str, str], *, overrule: bool
-    ) -> SearchResult:
-        graph = search.references.graph
-        if overrule and not modified:  # A plan has only files.
-            filenames = await asyncio.to_thread(_expand_directories, graph.index, filenames)
-        causes = await asyncio.to_thread(search.references.find_guesses, map(unescape_non_utf8, filenames))
-        if overrule:
-            await self.finder.classify(sorted(causes), search, is_overruled=True)
-        else:
-            trial = await self.finder.try_overruling(search.references, sorted(causes))
-            removable = (file.stat.filename for file in trial.unused)
-            advised = (_advise_overruling(describe_file(graph, name, causes[name])) for name in removable)
-            search.kept += await asyncio.to_thread(list, advised)
-            search.kept += [structs.replace(file, failed=UNSET) for file in trial.kept]  # The guess keeps them anyway.
-        named = await asyncio.to_thread(_restrict_to_named, search, filenames, modified)
-        if overrule:
-            guessed = (file.stat.filename for file in named.unused if file.stat.filename in causes)
-            named.overruled = await asyncio.to_thread(describe_overruled, graph, guessed)
-        return named
 
     async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:
         """Search the whole store again. Returns the names of those files that are needed now."""
@@ -336,55 +319,6 @@ class FileService:
                 size = sum(file.size for file in removal.removed)
                 log.info("Unused files removed", files=len(removal.removed), bytes=size, kept=len(removal.kept))
         return removal
-
-
-def _restrict_to_named(search: SearchResult, filenames: Collection[str], modified: Mapping[str, str]) -> SearchResult:
-    """Return a result in which each of these files is unused, or kept with a reason."""
-    unused = []
-    kept = [file for file in search.kept if file.filename in filenames]
-    for file in search.unused:
-        name = file.stored_file.filename
-        time = file.stored_file.modified
-        if modified.get(name, time) != time:
-            kept.append(KeptFile(name, "has changed since the plan was made"))
-        elif name in filenames:
-            unused.append(file)
-    others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
-    gone = search.select_absent(others & modified.keys())
-    for name in sorted(others):
-        reason: Text = "is not in the store, or is not a regular file"
-        if name.startswith("/"):
-            reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
-        elif search.references.is_referenced(unescape_non_utf8(name)):
-            reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
-        elif name in gone:
-            kept.append(KeptFile(name, str(reason), gone=True))
-            continue
-        kept.append(KeptFile.of(name, reason))
-    failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
-    return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
-
-
-def _is_named(names: Collection[str], path: str) -> bool:
-    """Return whether a request names a file, or a directory above it."""
-    name = escape_non_utf8(path)
-    return name in names or any(parent in names for parent in iter_parents(name))
-
-
-def _expand_directories(index: StoreIndex, names: Collection[str]) -> set[str]:
-    """Replace each directory by the files below it. The store itself is no such directory."""
-    expanded = set[str]()
-    for name in names:
-        directories = index.walk(unescape_non_utf8(name)) if name else ()
-        below = [escape_non_utf8(path) for one in directories for path in index.files.get(one, ())]
-        expanded.update(below or [name])
-    return expanded
-
-
-def _advise_overruling(file: KeptFile) -> KeptFile:
-    removal = ctl("files", "rm", "--overrule", *operands(file.filename))
-    advised = KeptFile.of(file.filename, Message("{}. If that does not mean this file: {}", file.reason, removal))
-    return structs.replace(advised, kind=file.kind, uid=file.uid, name=file.name, field=file.field)
 
 
 def _safety_refusal(search: SearchResult) -> str | None:

@@ -26,8 +26,10 @@ from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.store_index import iter_parents
+from agent.files.references.roots.configured import Protection
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
+from agent.files.unused.directories import list_whole_directories
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, OverruledReferences, describe_guessed
 from agent.files.unused_rules import hard_link_reason, is_only_blocked, keep_reason, untraced_reason, unused_reason
 from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
@@ -70,6 +72,8 @@ class SearchResult:
     """The value of `files.unsearched` at the start of the search."""
     guessed: GuessedFiles = field(default_factory=GuessedFiles)
     overruled: OverruledReferences = field(default_factory=OverruledReferences)
+    unlisted: int = 0
+    """The number of files below a named directory that stay, and are not in `kept`."""
     is_partial: bool = False
     """Only some of the unreferenced files were examined."""
 
@@ -107,7 +111,7 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         "scanned": search.scanned,
         "took": round(search.duration, 3),
         "kept": [*kept[:MAX_KEPT_LISTED], *search.guessed.listed][:MAX_KEPT_LISTED],
-        "kept_total": len(kept) + search.guessed.total,
+        "kept_total": len(kept) + search.guessed.total + search.unlisted,
         "skipped": search.skipped,
         "unmatched_keep": search.unmatched_keep,
     }
@@ -121,6 +125,8 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         meta["unsearched"] = list(map(escape_non_utf8, unsearched[:MAX_KEPT_LISTED]))
     if unmatched := search.references.graph.unmatched_unsearched:
         meta["unmatched_unsearched"] = list(unmatched)
+    if directories := list_whole_directories(search.references, (file.filename for file in files)):
+        meta["directories"] = directories
     if dangling:
         meta["dangling"] = dangling[:MAX_KEPT_LISTED]
     return meta
@@ -282,7 +288,7 @@ class UnusedFileFinder:
                 if file.filename in was_referenced:
                     result.keep_file(file, was_referenced[file.filename])
                 elif protection := protected.get(file.filename):
-                    result.keep_file(file, f"matches `{protection.pattern}` of files.{protection.key}")
+                    result.keep_file(file, explain_protection(protection))
                 elif (reason := keep_reason(file, now, min_age)) and not is_only_blocked(file, now, min_age):
                     result.keep_file(file, reason)
                 else:
@@ -299,6 +305,11 @@ class UnusedFileFinder:
         overlays = await self._store.find_overlays(bases)
         trash = await self._store.list_trash() if any(file.link_count > 1 for file, _ in candidates) else []
         await asyncio.to_thread(_classify_candidates, candidates, overlays, trash, result)
+
+
+def explain_protection(protection: Protection) -> str:
+    """Return the reason of a file that a key of `[files]` protects."""
+    return f"matches `{protection.pattern}` of files.{protection.key}"
 
 
 def _classify_candidates(

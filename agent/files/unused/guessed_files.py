@@ -18,6 +18,7 @@ from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark, Origin, Source
 from agent.files.references.match.store_index import iter_parents
 from agent.files.references.words.checksums import iter_signed_files
+from agent.files.unused.directories import is_named
 from agent.files.wire import KeptFile, KeptGroup, OverruledReference
 
 MAX_KEPT_LISTED = 1000
@@ -44,7 +45,8 @@ async def describe_guessed(
 ) -> GuessedFiles:
     """Measure and describe the files that each guess keeps."""
     guessed = await asyncio.to_thread(_merge_descriptions, graph, guessed)
-    first, measured = await asyncio.to_thread(_select, guessed)
+    first = await asyncio.to_thread(select_listed, guessed)
+    measured = await asyncio.to_thread(_select_measured, guessed)
     sizes: dict[str, int] = {}
     for batch in batches({*(name for name, _ in first), *(name for cause in measured for name in guessed[cause])}):
         sizes |= {file.filename: file.allocated for file in await store.stat_files(sorted(batch))}
@@ -55,7 +57,11 @@ async def describe_guessed(
             size = sum(sizes.get(name, 0) for name in files) if cause in measured else None
             word, name = escape_non_utf8(cause.spelling), escape_non_utf8(min(files))
             place, reason = _place_of(graph, cause), _explain(graph, cause)
-            groups.append(KeptGroup(word, place, reason, len(files), size, name, cause.source.head or None))
+            largest = None
+            if cause in measured:
+                largest = escape_non_utf8(min(files, key=lambda path: (-sizes.get(path, 0), path)))
+            head = cause.source.head or None
+            groups.append(KeptGroup(word, place, reason, len(files), size, name, head, largest=largest))
         groups.sort(key=lambda group: (group.bytes is not None, -(group.bytes or group.files), group.first))
         listed = [describe_file(graph, name, cause, sizes.get(name)) for name, cause in first]
         return GuessedFiles(listed, groups[:MAX_KEPT_LISTED], sum(group.files for group in groups))
@@ -74,7 +80,9 @@ async def describe_guessed(
 def _find_guessed_path(graph: Graph, filename: str) -> str:
     """Return the directory that the guess names, or the file if the guess names that."""
     mark = graph.marks.find(filename)
-    return next((one for one in iter_parents(filename) if one and graph.marks.paths.get(one) is mark), filename)
+    cause = mark and graph.marks.find_cause(filename, mark)
+    parents = [path for path in iter_parents(filename) if path]
+    return next((path for edge in (cause, mark) for path in parents if graph.marks.paths.get(path) is edge), filename)
 
 
 def describe_file(graph: Graph, filename: str, cause: Mark, size: int | None = None) -> KeptFile:
@@ -93,12 +101,26 @@ class OverruledReferences(NamedTuple):
     total: int = 0
 
 
-def describe_overruled(graph: Graph, filenames: Iterable[str]) -> OverruledReferences:
-    """Return every reference to these files. Their marks have only the first, and a later one may be right."""
-    examples = _find_paths_to(graph, filenames)
+def describe_overruled(graph: Graph, filenames: Iterable[str], directories: Set[str]) -> OverruledReferences:
+    """Return every reference to these files. Their marks have only the first, and a later one may be right.
+
+    The texts that go too are left out, and so are the hidden texts of `directories` that only guesses lead to.
+    """
+    removed = set(filenames)
+    if not removed:
+        return OverruledReferences()
+    guessed_texts = (source.path for source, mark in graph.marks.texts.items() if mark and mark.cause)
+    hidden = {path for path in guessed_texts if "/." in path and is_named(directories, path)}
+    # A word that names only such a hidden text may be all that keeps the files.
+    examples = dict.fromkeys(hidden, min(removed)) | _find_paths_to(graph, removed)
+    for path in hidden:
+        for parent in iter_parents(path):
+            examples.setdefault(parent, examples[path])
     find_example = cache(lambda paths: min((examples[path] for path in paths if path in examples), default=None))
     by_word: dict[str, dict[OverruledReference, None]] = {}
     for source in graph.marks.texts:
+        if not source.head and (source.path in removed or source.path in hidden):
+            continue
         for line, match in source.edges:
             if example := find_example(match.paths):
                 word = escape_non_utf8(match.spelling)
@@ -141,17 +163,23 @@ def _is_description(graph: Graph, source: Source) -> bool:
     return not source.path and is_free_text(graph.roots[source].field)
 
 
-def _select(guessed: Mapping[Mark, Sequence[str]]) -> tuple[list[tuple[str, Mark]], set[Mark]]:
-    """Return the files to list, and the groups to measure. In both, a large group must not hide the small ones."""
+def select_listed(groups: Mapping[Mark, Sequence[str]]) -> list[tuple[str, Mark]]:
+    """Return the files that an answer lists. A large group must not hide the small ones."""
     first: list[tuple[str, Mark]] = []
+    for mark in sorted(groups, key=lambda mark: len(groups[mark])):
+        first += [(name, mark) for name in heapq.nsmallest(MAX_KEPT_LISTED - len(first), groups[mark])]
+    return first
+
+
+def _select_measured(guessed: Mapping[Mark, Sequence[str]]) -> set[Mark]:
+    """Return the groups to measure, the small ones first."""
     measured = set[Mark]()
     count = 0
     for cause in sorted(guessed, key=lambda cause: len(guessed[cause])):
-        first += [(name, cause) for name in heapq.nsmallest(MAX_KEPT_LISTED - len(first), guessed[cause])]
         count += len(guessed[cause])
         if count <= MAX_MEASURED:
             measured.add(cause)
-    return first, measured
+    return measured
 
 
 def _place_of(graph: Graph, cause: Mark) -> str:
@@ -162,9 +190,22 @@ def _place_of(graph: Graph, cause: Mark) -> str:
 
 
 def _explain(graph: Graph, cause: Mark) -> str:
-    source, place = cause.source, _place_of(graph, cause)
+    verb = "only text keeps it:" if _is_description(graph, cause.source) else "may be meant by"
+    return f"{verb} {name_guess(graph, cause)}"
+
+
+def name_root(graph: Graph, mark: Mark) -> str:
+    """Return the object at which the way to a mark begins, such as `bootconfig install`."""
+    root = graph.root_of(mark)
+    return f"{root.kind} {root.name or root.uid}"
+
+
+def name_guess(graph: Graph, cause: Mark) -> str:
+    """Return the word of a guess and its place."""
+    source = cause.source
+    place = _place_of(graph, cause)
     if _is_description(graph, source):
-        return f"only text keeps it: {place}"
+        return place
     where = " on another head" if source.head else ""
     when = ", when that was last read" if source.origin is Origin.REMEMBERED else ""
-    return f'may be meant by "{escape_non_utf8(cause.spelling)}" in {place}{where}{when}'
+    return f'"{escape_non_utf8(cause.spelling)}" in {place}{where}{when}'

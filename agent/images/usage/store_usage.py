@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 
+from agent.files.references.search import ReferenceSearch
 from agent.files.unused.file_service import FileService
 from agent.files.unused.finder import SearchResult
+from agent.files.wire import DirectoryUsage
 from agent.images.usage.image_files import find_booted_files
 from agent.images.usage.service import UsageService
 from agent.images.wire import Share, StoreUsage
@@ -47,3 +50,11 @@ class StoreUsageMeter:
         outside_shares = max(0, disk.size - disk.free - sum(share.bytes for share in shares))
         self.last_usage = StoreUsage(*shares, outside_shares, disk.free, disk.size)
         return self.last_usage
+
+    async def measure_directory(self, name: str) -> DirectoryUsage:
+        """Measure the entries of a directory. Raises NotFound and Unavailable."""
+        return await self._files.directories.measure(name, self._find_image_files)
+
+    async def _find_image_files(self, search: ReferenceSearch) -> Collection[str]:
+        _, _, removable = await self._usage.find_unused(search)
+        return removable.files

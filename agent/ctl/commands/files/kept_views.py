@@ -3,21 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from posixpath import normpath
 
 from agent.base.advice import Message, Text, ctl, head
 from agent.base.formatting import format_bytes, join_some
 from agent.ctl.commands.shared.unasked_heads import format_unasked
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
 from agent.ctl.display.formats import format_count
-from agent.files.wire import KeptFile, KeptGroup, RemovalMeta, UnusedMeta
+from agent.files.paths import is_within
+from agent.files.wire import KeptFile, KeptGroup, OverruledReference, RemovalMeta, UnusedMeta
 
 _MAX_REASONS = 20
 """The most files, or directories, of which the reason is shown. The rest is a number."""
+_MAX_PLACES = 3
+"""Of one overruled word."""
+
+USAGE_HINT = Message("To see what takes the space, and what keeps it: {}", ctl("files", "usage", "."))
 
 
-def format_kept(meta: UnusedMeta, *, named: bool = False) -> list[Line]:
+def format_kept(meta: UnusedMeta, *, named: bool = False, directories: Sequence[str] = ()) -> list[Line]:
     """Say why files stay, and what was not read. Every file that was `named` has its line."""
-    if named:
+    if directories:
+        lines = list(_summarize_directories(meta, directories))
+    elif named:
         lines = [file_line(f"Not removed: {file.filename}", file.message) for file in meta["kept"]]
     else:
         lines = list(_summarize_kept(meta))
@@ -31,17 +39,25 @@ def format_dangling(meta: UnusedMeta, verb: str) -> Iterator[Line]:
 
 
 def format_overruled(meta: RemovalMeta) -> Iterator[Line]:
-    """Name each reference that a removal would overrule. An agent before 0.8.0 sends none."""
+    """Name the references that a removal would overrule, by word. An agent before 0.8.0 sends none."""
     guesses = meta.get("overruled", [])
     if not guesses:
         return
     total = meta.get("overruled_total", 0)
     yield f"This overrules {format_count(total, 'reference')}. Go on only if each is a wrong guess:"
+    by_word: dict[str, list[OverruledReference]] = {}
     for guess in guesses:
-        where = _on_head(guess.head)
-        yield Labelled("  ", Message('"{}" in {}{} may refer to {}', guess.word, guess.place, where, guess.first))
+        by_word.setdefault(guess.word, []).append(guess)
+    for word, group in by_word.items():
+        places = Message.join(", ", (Message.of(guess.place, _on_head(guess.head)) for guess in group[:_MAX_PLACES]))
+        if len(group) > _MAX_PLACES:
+            places = Message("{} and {}", places, format_count(len(group) - _MAX_PLACES, "more place"))
+        examples = join_some(sorted({guess.first for guess in group}))
+        yield Labelled("  ", Message('"{}" in {} may refer to {}', word, places, examples))
     if total > len(guesses):
         yield f"  and {total - len(guesses)} more"
+    if any(len(group) > _MAX_PLACES for group in by_word.values()):
+        yield "To list the other places, use --dry-run with --json."
 
 
 def file_line(file: str, reason: Text = "") -> Line:
@@ -49,6 +65,27 @@ def file_line(file: str, reason: Text = "") -> Line:
     if not reason:
         return Verbatim(file)
     return Variant(Message("{}: {}", file, reason), Verbatim(f"{file}:"), Labelled("  ", reason))
+
+
+def _summarize_directories(meta: UnusedMeta, names: Sequence[str]) -> Iterator[Line]:
+    """Give each file its line while they are few, and otherwise each of the first reasons."""
+    limit = _MAX_REASONS + len(names)
+    are_many = meta["kept_total"] > limit
+    groups: dict[str, list[KeptFile]] = {}
+    for file in meta["kept"]:
+        groups.setdefault(file.reason if are_many else file.filename, []).append(file)
+    ranked = sorted(groups.values(), key=lambda files: (not files[0].failed, -len(files)))
+    for files in ranked[:limit]:
+        # No number: the answer lists only the first files.
+        others = " and others" if len(files) > 1 else ""
+        yield file_line(f"Not removed: {files[0].filename}{others}", files[0].message)
+    if are_many:
+        yield f"{format_count(meta['kept_total'], 'file')} stay in all. --json lists up to 1,000 of them."
+    tops = [normpath(name) for name in names if name]
+    # The path of the store is not known here, so a name that is a path on this machine may mean any directory.
+    has_paths = any(name.startswith(("/", "./", "../")) for name in names)
+    skipped = [file for file in meta["skipped"] if has_paths or any(is_within(file.filename, top) for top in tops)]
+    yield from _format_reasons("Not scanned:", skipped, len(skipped))
 
 
 def _summarize_kept(meta: UnusedMeta) -> Iterator[Line]:
@@ -81,10 +118,11 @@ def _format_warnings(meta: UnusedMeta) -> Iterator[Line]:
 
 def _format_group(group: KeptGroup) -> Line:
     size = _size_suffix(group.bytes)
+    example = group.largest or group.first
     if group.files == 1 or not group.word:
-        return file_line(f"Kept {join_some([group.first], total=group.files)}{size}", group.reason)
+        return file_line(f"Kept {join_some([example], total=group.files)}{size}", group.reason)
     where = _on_head(group.head)
-    cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, where, group.first)
+    cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, where, example)
     return file_line(f"Kept {format_count(group.files, 'file')}{size}", cause)
 
 

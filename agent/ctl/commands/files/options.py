@@ -36,7 +36,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     empty = add_command(commands, "accept-empty", accept_empty, summary, scope="this head", changes=True, root=True)
     empty.add_argument("kind", choices=("images", "bootconfigs", "repos"), help="the kind without files")
 
-    add_command(commands, "usage", show_usage, "Show disk usage: booted files, unused files, and the trash")
+    usage = add_command(commands, "usage", show_usage, "Show disk usage: booted files, unused files, and the trash")
+    text = "list the largest entries of this directory, and what keeps them; . is the top of the store"
+    usage.add_argument("directory", metavar="DIR", nargs="?", help=text)
     _add_trash_commands(commands)
 
 
@@ -51,6 +53,7 @@ def _add_removal(commands: Subparsers) -> None:
     removal.add_argument(
         "--overrule", action="store_true", help="remove the named files or directories even if a guess keeps them"
     )
+    removal.add_argument("--recursive", action="store_true", help="remove the unused files below the named directories")
     add_lock_timeout_option(removal)
 
 

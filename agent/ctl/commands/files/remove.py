@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from agent.base.formatting import join_some
 from agent.ctl.client.api import request
 from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.client.connection import AgentEndpoint
@@ -34,6 +35,8 @@ def remove_files(arguments: Arguments) -> Result[RemovalPlan] | Result[Removal]:
     doing = _describe_action(arguments)
     if arguments.overrule and not arguments.filename:
         raise CliError(f"cannot {doing}: --overrule needs the names of the files or directories", ExitStatus.USAGE)
+    if arguments.recursive and not arguments.filename:
+        raise CliError(f"cannot {doing}: --recursive needs the names of the directories", ExitStatus.USAGE)
     dry_run = _request_removal(arguments, arguments.agent, dry_run=True)
     if not dry_run.raw_data:
         return _to_result(arguments, RemovalAnswer.of(dry_run), planned=())
@@ -47,9 +50,15 @@ def remove_files(arguments: Arguments) -> Result[RemovalPlan] | Result[Removal]:
 
 
 def _describe_action(arguments: Arguments) -> str:
+    if arguments.filename and arguments.recursive:
+        return f"remove the unused files below {join_some(arguments.filename)}"
     if arguments.filename:
         return f"remove {format_count(len(arguments.filename), 'file')}"
     return "remove the unused files"
+
+
+def _list_directories(arguments: Arguments) -> Sequence[str]:
+    return arguments.filename if arguments.recursive or arguments.overrule else ()
 
 
 def _to_plan(arguments: Arguments, dry_run: RemovalReply) -> Result[RemovalPlan]:
@@ -58,22 +67,29 @@ def _to_plan(arguments: Arguments, dry_run: RemovalReply) -> Result[RemovalPlan]
         files=answer.files,
         meta=answer.meta,
         are_named=bool(arguments.filename),
+        directories=_list_directories(arguments),
         head_name=arguments.agent.head_name,
         refusal=None if arguments.force else answer.meta.get("refused"),
     )
     as_json = answer.as_json() | select_details(dry_run.raw_meta, "overruled")
+    plan_views = views.with_folding(views.removal_plan, plan.meta)
     if plan.refusal:  # --all-heads must not ask for consent to a plan that is refused.
-        return Result(plan, views.removal_plan, json=as_json | {"refused": plan.refusal})
+        return Result(plan, *plan_views, json=as_json | {"refused": plan.refusal})
     items = frozenset((file.filename, file.modified) for file in plan.files)
-    return Result(plan, views.removal_plan, json=as_json, to_confirm=items)
+    return Result(plan, *plan_views, json=as_json, to_confirm=items)
 
 
 def _to_result(arguments: Arguments, answer: RemovalAnswer, planned: Sequence[StoredFile]) -> Result[Removal]:
     removal = Removal(
-        files=answer.files, meta=answer.meta, are_named=bool(arguments.filename), is_dry_run=arguments.dry_run
+        files=answer.files,
+        meta=answer.meta,
+        are_named=bool(arguments.filename),
+        directories=_list_directories(arguments),
+        is_dry_run=arguments.dry_run,
     )
     status = degraded_if(_is_incomplete(removal, planned))
-    return Result(removal, views.removed, json=answer.as_json(), exit_status=status, changed=bool(removal.files))
+    removal_views = views.with_folding(views.removed, removal.meta)
+    return Result(removal, *removal_views, json=answer.as_json(), exit_status=status, changed=bool(removal.files))
 
 
 def _is_incomplete(removal: Removal, planned: Sequence[StoredFile]) -> bool:
@@ -127,4 +143,4 @@ def _request_removal(arguments: Arguments, agent: AgentEndpoint, *, dry_run: boo
         if not arguments.filename:
             return request(agent, REMOVE_UNUSED.query(**flags), doing=doing)
         body = RemoveFilesRequest(frozenset(resolve_filename(agent, name) for name in arguments.filename))
-        return request(agent, REMOVE_FILES.query(**flags), body, doing=doing)
+        return request(agent, REMOVE_FILES.query(**flags, recursive=arguments.recursive), body, doing=doing)

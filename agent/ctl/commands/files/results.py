@@ -9,6 +9,7 @@ from msgspec import Struct
 from agent.base.advice import Text
 from agent.copies.wire import CopyState, Outcome
 from agent.files.wire import (
+    DirectoryUsage,
     FileReferrer,
     KeptFile,
     MissingFile,
@@ -18,6 +19,7 @@ from agent.files.wire import (
     TrashEntry,
     UnusedMeta,
 )
+from agent.images.wire import StoreUsage
 
 
 class UnusedFiles(Struct, frozen=True):
@@ -28,6 +30,22 @@ class UnusedFiles(Struct, frozen=True):
     has_quorum: bool
 
 
+class DiskShares(Struct, frozen=True):
+    """What uses the store's disk."""
+
+    usage: StoreUsage
+    has_entries: bool
+    """The agent can measure a directory. One before 0.9.0 cannot."""
+    has_quorum: bool
+
+
+class DirectoryListing(Struct, frozen=True):
+    """What takes the space in a directory."""
+
+    usage: DirectoryUsage
+    has_quorum: bool
+
+
 class RemovalPlan(Struct, frozen=True, kw_only=True):
     """What `rm` would move to the trash."""
 
@@ -35,6 +53,8 @@ class RemovalPlan(Struct, frozen=True, kw_only=True):
     meta: RemovalMeta
     are_named: bool
     """The operator has named the files."""
+    directories: Sequence[str]
+    """The names, if an option lets them be directories."""
     head_name: Text
     refusal: str | None
     """Why the removal needs --force. None if it has that option, or does not need it."""
@@ -46,6 +66,7 @@ class Removal(Struct, frozen=True, kw_only=True):
     files: Sequence[StoredFile]
     meta: RemovalMeta
     are_named: bool
+    directories: Sequence[str]
     is_dry_run: bool
 
     @property

@@ -50,6 +50,7 @@ def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> Removal
         "kept_total": _add_up(searches, "kept_total") - gone_total,
         "gone_total": gone_total,
         "kept_groups": _concatenate([dry_run], "kept_groups"),
+        "directories": _concatenate([dry_run], "directories"),
     }
     return _merge_removed(parts, parts[0].raw_meta | kept)
 

@@ -6,15 +6,22 @@ from agent.copies.wire import LIST_MISSING
 from agent.ctl.client.api import request
 from agent.ctl.client.progress import show_progress
 from agent.ctl.commands.files import store_views as views
-from agent.ctl.commands.files import unused_views
+from agent.ctl.commands.files import unused_views, usage_views
 from agent.ctl.commands.files.filenames import resolve_filename
-from agent.ctl.commands.files.results import MissingFiles, References, UnusedFiles
+from agent.ctl.commands.files.results import DirectoryListing, DiskShares, MissingFiles, References, UnusedFiles
 from agent.ctl.commands.files.search_answers import select_details
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import degraded_if
 from agent.ctl.display.result import Result
-from agent.files.wire import ACCEPT_EMPTY, LIST_REFERENCES, LIST_UNUSED, SEARCH_PROGRESS, AcceptEmptyRequest
-from agent.images.wire import MEASURE_STORE, StoreUsage
+from agent.files.wire import (
+    ACCEPT_EMPTY,
+    LIST_REFERENCES,
+    LIST_UNUSED,
+    MEASURE_DIRECTORY,
+    SEARCH_PROGRESS,
+    AcceptEmptyRequest,
+)
+from agent.images.wire import MEASURE_STORE
 
 
 def list_unused(arguments: Arguments) -> Result[UnusedFiles]:
@@ -29,7 +36,7 @@ def list_unused(arguments: Arguments) -> Result[UnusedFiles]:
         "skipped": reply.raw_meta["skipped"],
         **select_details(reply.raw_meta, "kept_groups", "unsearched"),
     }
-    return Result(unused, unused_views.unused_files, json=as_json)
+    return Result(unused, *unused_views.with_folding(unused_views.unused_files, unused.meta), json=as_json)
 
 
 def list_references(arguments: Arguments) -> Result[References]:
@@ -57,7 +64,20 @@ def accept_empty(arguments: Arguments) -> Result[str]:
     return Result(reply.data, views.empty_accepted, json=reply.raw_data, changed=reply.changed)
 
 
-def show_usage(arguments: Arguments) -> Result[StoreUsage]:
-    """Show what uses the store's disk."""
+def show_usage(arguments: Arguments) -> Result[DiskShares] | Result[DirectoryListing]:
+    """Show what uses the store's disk, or one directory."""
+    if arguments.directory is not None:
+        return _show_directory(arguments)
     reply = request(arguments.agent, MEASURE_STORE, doing="measure the file store")
-    return Result(reply.data, views.disk_usage, json=reply.raw_data)
+    has_entries = reply.meta.get("has_entries", False)
+    disk = DiskShares(reply.data, has_entries=has_entries, has_quorum=reply.stale_seconds is None)
+    return Result(disk, usage_views.disk_usage, json=reply.raw_data)
+
+
+def _show_directory(arguments: Arguments) -> Result[DirectoryListing]:
+    doing = "measure the directory"
+    directory = "." if arguments.directory == "./" else resolve_filename(arguments.agent, arguments.directory)
+    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
+        reply = request(arguments.agent, MEASURE_DIRECTORY.query(directory=directory), doing=doing)
+    listing = DirectoryListing(reply.data, has_quorum=reply.stale_seconds is None)
+    return Result(listing, usage_views.directory_for_pipe, usage_views.directory_for_terminal, json=reply.raw_data)

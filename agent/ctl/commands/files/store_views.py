@@ -1,16 +1,15 @@
-"""The output of files references, missing, accept-empty and usage."""
+"""The output of files references, missing and accept-empty."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from agent.base.advice import Message, command, ctl
-from agent.base.formatting import format_bytes, join_some
+from agent.base.formatting import join_some
 from agent.ctl.commands.files.results import MissingFiles, References
 from agent.ctl.display.blocks import Block, Line, Prose, Table
 from agent.ctl.display.formats import format_count
 from agent.files.wire import FileReferrer, MissingMeta
-from agent.images.wire import StoreUsage
 
 _REFERENCE_COLUMNS = ("file", "object", Prose("field"))
 
@@ -45,29 +44,6 @@ def missing_files(missing: MissingFiles) -> Iterator[Block]:
 def empty_accepted(kind: str) -> Iterator[Block]:
     """Render the confirmation that the platform has no files of a kind."""
     yield f"Confirmed: no {kind} of the platform refer to a file. This ends when one does."
-
-
-def disk_usage(usage: StoreUsage) -> Iterator[Block]:
-    """Render the shares of the disk, and the commands that list what can be freed."""
-    shares = {
-        "booted": usage.booted,
-        "unused images": usage.unused_images,
-        "unused files": usage.unused_files,
-        "kept": usage.kept,
-        "trash": usage.trash,
-    }
-    uses: list[tuple[str, int | None, int]] = [(name, share.files, share.bytes) for name, share in shares.items()]
-    uses += [("other", None, usage.other), ("free", None, usage.free)]
-    rows = [(name, files, format_bytes(size), f"{size / max(usage.size, 1):.1%}") for name, files, size in uses]
-    yield Table(("use", "files", "size", "of disk"), rows)
-    in_store = sum(share.bytes for share in shares.values())
-    yield f"The store has {format_bytes(in_store)} on a disk of {format_bytes(usage.size)}."
-    if usage.unused_images.files:
-        yield Message("To see the unused images: {}", ctl("images", "ls", "--unused"))
-    if usage.unused_files.files:
-        yield Message("To see the unused files: {}", ctl("files", "unused"))
-    if usage.trash.files:
-        yield Message("To see the trash: {}", ctl("files", "trash"))
 
 
 def _count_missing(meta: MissingMeta) -> Iterator[Line]:

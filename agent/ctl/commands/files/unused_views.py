@@ -2,33 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import accumulate
+from typing import Any
+
+from msgspec import UNSET
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
-from agent.ctl.commands.files.kept_views import file_line, format_dangling, format_kept, format_overruled
+from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line, format_dangling, format_kept, format_overruled
 from agent.ctl.commands.files.results import Removal, RemovalPlan, UnusedFiles
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM
-from agent.ctl.display.blocks import Block, Prose, Table, age
+from agent.ctl.display.blocks import Block, Prose, Table, Variant, age
 from agent.ctl.display.formats import format_count
+from agent.ctl.display.result import View
 from agent.files.wire import StoredFile, UnusedMeta
 
+_MAX_UNFOLDED = 20
+"""A removal names each file of a directory that has no more than these."""
+_DIRECTORIES_STAY = "Empty directories stay, because they may be exports or mount points. So do hidden files and links."
 
-def unused_files(unused: UnusedFiles) -> Iterator[Block]:
+
+def with_folding(view: Callable[..., Iterator[Block]], meta: UnusedMeta) -> tuple[View[Any], View[Any] | None]:
+    """Return a view of this module for a pipe, and for a terminal, which shows a whole directory as one line."""
+    directories = meta.get("directories")
+    return view, partial(view, folded=directories) if directories else None
+
+
+def unused_files(unused: UnusedFiles, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the unused files, and why others are kept."""
     if unused.files:
-        yield _file_table(unused.files)
+        yield _file_table(_fold(unused.files, folded, 1))
         advice = Message("To remove: {}", ctl("files", "rm")) if unused.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
         yield Message("{}. {}", _format_total(unused.meta), advice)
     else:
         yield "No file is unused."
     yield from format_kept(unused.meta)
+    # An agent before 0.9.0 sends neither field, and cannot measure a directory.
+    if folded or any(group.largest is not UNSET for group in unused.meta.get("kept_groups", ())):
+        yield Variant(None, USAGE_HINT)
 
 
-def removal_plan(plan: RemovalPlan) -> Iterator[Block]:
+def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the files that would go to the trash, and the consequences."""
-    yield _file_table(plan.files)
-    yield from format_kept(plan.meta, named=plan.are_named)
+    yield _file_table(_fold(plan.files, folded, _MAX_UNFOLDED))
+    yield from format_kept(plan.meta, named=plan.are_named, directories=plan.directories)
     yield from format_dangling(plan.meta, "would lead")
     yield from format_overruled(plan.meta)
     yield Message("{} would go to the trash of {}.", _format_total(plan.meta), plan.head_name)
@@ -36,16 +55,19 @@ def removal_plan(plan: RemovalPlan) -> Iterator[Block]:
         yield f"Without --force this is refused: {plan.refusal}"
 
 
-def removed(removal: Removal) -> Iterator[Block]:
+def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the files that went to the trash, and how to undo that."""
     files = _largest_first(removal.files)
-    for file in files:
-        yield file_line(f"Removed {file.filename}, {format_bytes(file.size)}")
+    for file in _largest_first(_fold(files, folded, _MAX_UNFOLDED)):
+        what = f"{file.kind} below {file.filename}" if file.filename.endswith("/") else file.filename
+        yield file_line(f"Removed {what}, {format_bytes(file.size)}")
     if gone := removal.meta.get("gone_total"):
         yield f"Already gone: {format_count(gone, 'file')}."
-    yield from format_kept(removal.meta, named=removal.are_named)
+    yield from format_kept(removal.meta, named=removal.are_named, directories=removal.directories)
     yield from format_dangling(removal.meta, "now lead")
     if files:
+        if removal.meta.get("directories"):
+            yield _DIRECTORIES_STAY
         undo = ctl("files", "restore", *operands(files[0].filename))
         yield Message("In the trash: {}. To restore one: {}", _format_total(removal.meta), undo)
         yield Message("The space is freed when the trash expires. To free it now: {}", ctl("files", "empty-trash"))
@@ -55,6 +77,26 @@ def removed(removal: Removal) -> Iterator[Block]:
         yield "Nothing was removed."
     elif not removal.are_named:
         yield "Nothing to remove."
+
+
+def _fold(files: Sequence[StoredFile], directories: Sequence[str], most: int) -> Sequence[StoredFile]:
+    """Replace the files of each directory that has more than `most` by one row, whose kind is their number."""
+    if not directories:
+        return files
+    rows: list[StoredFile] = []
+    groups: dict[str, list[StoredFile]] = {directory: [] for directory in directories}
+    for file in files:
+        paths = accumulate(file.filename.split("/"), "{}/{}".format)
+        next((groups[path] for path in paths if path in groups), rows).append(file)
+    for directory, group in groups.items():
+        if len(group) <= most:
+            rows += group
+            continue
+        size = sum(file.size for file in group)
+        modified = max(file.modified for file in group)
+        reason = ", ".join(sorted({file.reason for file in group}))
+        rows.append(StoredFile(f"{directory}/", format_count(len(group), "file"), size, modified, reason))
+    return rows
 
 
 def _file_table(files: Sequence[StoredFile]) -> Table:

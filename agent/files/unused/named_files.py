@@ -1,0 +1,166 @@
+"""Restricts a search to the files and directories that a removal names, and explains each that stays."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from itertools import islice
+
+from msgspec import UNSET, structs
+
+from agent.base.advice import Message, Text, ctl, operands
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.references.graph import Graph, Mark
+from agent.files.references.match.store_index import iter_parents
+from agent.files.references.search import ReferenceSearch
+from agent.files.unused.directories import iter_files_below
+from agent.files.unused.finder import SearchResult, UnusedFileFinder
+from agent.files.unused.guessed_files import GuessedFiles, describe_file, describe_overruled, name_root, select_listed
+from agent.files.wire import KeptFile
+
+_MAX_TRIED = 100
+"""Files of a refused directory for which the agent tests whether overruling would remove them."""
+_NO_FILE = "is not in the store, or is not a regular file"
+
+
+async def select_named(
+    finder: UnusedFileFinder,
+    search: SearchResult,
+    names: Collection[str],
+    modified: Mapping[str, str],
+    *,
+    overrule: bool,
+    recursive: bool,
+) -> SearchResult:
+    """Return a result with only the named files. With either flag, a directory stands for the files below it."""
+    references = search.references
+    graph = references.graph
+    # A plan has only files.
+    directories = set[str]() if modified else await asyncio.to_thread(_select_directories, graph, names)
+    filenames = names
+    referenced: dict[Mark, list[str]] = {}
+    if directories and (overrule or recursive):
+        filenames, referenced = await asyncio.to_thread(_expand, graph, names, directories, overrule=overrule)
+    elif directories:
+        search.kept += await _refuse_directories(finder, search, directories)
+
+    causes = await asyncio.to_thread(references.find_guesses, map(unescape_non_utf8, filenames))
+    if overrule:
+        await finder.classify(sorted(causes), search, is_overruled=True)
+    else:
+        trial = await finder.try_overruling(references, sorted(causes))
+        removable = (file.stat.filename for file in trial.unused)
+        advised = (_advise_overruling(describe_file(graph, name, causes[name])) for name in removable)
+        search.kept += await asyncio.to_thread(list, advised)
+        search.kept += [structs.replace(file, failed=UNSET) for file in trial.kept]  # The guess keeps them anyway.
+    named = await asyncio.to_thread(_restrict_to_named, search, filenames, modified)
+    await asyncio.to_thread(_add_referenced, named, referenced)
+    if overrule:
+        guessed = (file.stat.filename for file in named.unused if file.stat.filename in causes)
+        named.overruled = await asyncio.to_thread(describe_overruled, graph, guessed, directories)
+    return named
+
+
+def _select_directories(graph: Graph, names: Iterable[str]) -> set[str]:
+    return {name for name in names if any(iter_files_below(graph.index, name))}
+
+
+def _expand(
+    graph: Graph, names: Collection[str], directories: set[str], *, overrule: bool
+) -> tuple[set[str], dict[Mark, list[str]]]:
+    """Replace the directories by their files. Those that a reference will keep come separately, by that reference."""
+    filenames = set(names) - directories
+    referenced: dict[Mark, list[str]] = {}
+    highest = (name for name in sorted(directories) if directories.isdisjoint(iter_parents(name)))
+    for directory in highest:
+        for mark, files in graph.marks.group_files(unescape_non_utf8(directory)):
+            cause = mark and graph.marks.find_cause(files[0], mark)
+            if mark is None or (cause and overrule):
+                filenames.update(map(escape_non_utf8, files))
+            else:
+                unnamed = (path for path in files if escape_non_utf8(path) not in names)
+                referenced.setdefault(cause or mark, []).extend(unnamed)
+    return filenames, referenced
+
+
+def _add_referenced(named: SearchResult, referenced: Mapping[Mark, Sequence[str]]) -> None:
+    """Add as many as an answer lists, and count the others: a directory may hold a whole mirror."""
+    graph = named.references.graph
+    listed = select_listed(referenced)
+    for path, mark in listed:
+        if mark.cause:
+            file = describe_file(graph, path, mark)
+            named.kept.append(structs.replace(file, reason=f"{file.reason}. It stays without --overrule"))
+        else:
+            named.kept.append(KeptFile(escape_non_utf8(path), f"needed by {name_root(graph, mark)}"))
+    named.unlisted = sum(map(len, referenced.values())) - len(listed)
+
+
+async def _refuse_directories(finder: UnusedFileFinder, search: SearchResult, names: set[str]) -> list[KeptFile]:
+    """Name each option that would remove something below these directories."""
+    parents = (parent for file in search.unused for parent in iter_parents(file.stored_file.filename))
+    unused = await asyncio.to_thread(Counter[str], parents)
+    refused = []
+    for name in sorted(names):
+        steps = []
+        if unused[name]:
+            removal = ctl("files", "rm", "--recursive", *operands(name))
+            steps.append(Message("to remove the unused files below it ({}), run `{}`", unused[name], removal))
+        guessed = await asyncio.to_thread(_sample_guessed, search.references.graph, name)
+        if (await finder.try_overruling(search.references, guessed)).unused:
+            review = ctl("files", "rm", "--overrule", "--dry-run", *operands(name))
+            steps.append(Message("to review the guesses that keep files below it, run `{}`", review))
+        if not steps:
+            steps.append(Message("no file below it is unused. To see why: {}", ctl("files", "usage", *operands(name))))
+        refused.append(KeptFile.of(name, Message("is a directory: {}", Message.join("; ", steps))))
+    return refused
+
+
+def _sample_guessed(graph: Graph, directory: str) -> list[str]:
+    groups = graph.marks.group_files(unescape_non_utf8(directory))
+    return list(islice((path for mark, files in groups if mark and mark.cause for path in files), _MAX_TRIED))
+
+
+def _restrict_to_named(search: SearchResult, filenames: Collection[str], modified: Mapping[str, str]) -> SearchResult:
+    """Return a result in which each of these files is unused, or kept with a reason."""
+    unused = []
+    kept = [file for file in search.kept if file.filename in filenames]
+    for file in search.unused:
+        name = file.stored_file.filename
+        time = file.stored_file.modified
+        if modified.get(name, time) != time:
+            kept.append(KeptFile(name, "has changed since the plan was made"))
+        elif name in filenames:
+            unused.append(file)
+    others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
+    gone = search.select_absent(others & modified.keys())
+    for name in sorted(others):
+        if reason := _explain_refusal(search.references, name):
+            kept.append(KeptFile.of(name, reason))
+        else:
+            kept.append(KeptFile(name, _NO_FILE, gone=name in gone or UNSET))
+    failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
+    return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
+
+
+def _explain_refusal(references: ReferenceSearch, name: str) -> Text | None:
+    path = unescape_non_utf8(name)
+    index = references.graph.index
+    if name.startswith("/"):
+        return Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
+    if name in (".", "./"):
+        return Message("is the whole store. To list all its unused files: {}", ctl("files", "unused"))
+    if index.targets_of(path) and index.is_directory(path):
+        usage = ctl("files", "usage", *operands(name))
+        return Message("is a symbolic link, which a removal does not follow. To see its directory: {}", usage)
+    if references.is_referenced(path):
+        return Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
+    return None
+
+
+def _advise_overruling(file: KeptFile) -> KeptFile:
+    removal = ctl("files", "rm", "--overrule", *operands(file.filename))
+    advised = KeptFile.of(file.filename, Message("{}. If that does not mean this file: {}", file.reason, removal))
+    return structs.replace(advised, kind=file.kind, uid=file.uid, name=file.name, field=file.field)
