@@ -82,7 +82,7 @@ async def test_usage_takes_a_directory_as_people_type_it(local):
     put(local.store, ".cache/a.iso")
     for name in (".cache", "outside"):
         assert (await usage(local, name))["unmeasured"] == [name]
-    for name in ("el", "..", "/", "/etc", "outside/store", "a%00", "x" * 300):
+    for name in ("el", "..", "/", "/etc", "outside/state", "a%00", "x" * 300):
         await local.answer("GET", f"/head/files/usage/entries?directory={name}", status=404)
 
 
@@ -149,12 +149,15 @@ async def test_a_terminal_shows_an_unused_directory_as_one_line(local):
 
 async def test_overruling_groups_by_word_and_omits_what_goes_too(local):
     put_distribution(local, "el7")
-    put(local.store, "el7/isolinux.cfg", "kernel tool0-1.rpm\n")
-    put(local.store, "el7/needed.cfg", "kernel http://head/alias/tool1-1.rpm\n")
+    put(local.store, "el7/first.img")
+    put(local.store, "el7/second.img")
+    put(local.store, "el7/isolinux.cfg", "# first.img\n")
+    put(local.store, "el7/needed.cfg", "# second.img\n")
     for number in range(9):
         put(local.store, f"hosts/{number}.cfg", "LABEL el7\n")
     await boot(local, f"a={URL}/hosts/ b={URL}/el7/needed.cfg")
     plan = (await local.ctl("files", "rm", "--overrule", "--dry-run", "el7")).stdout
+    assert plan.count("may refer to") == 2, plan
     outside, staying = sorted(line for line in plan.splitlines() if "may refer to" in line)
     assert "and 6 more" in outside
     assert "el7/needed.cfg:1" in staying

@@ -146,7 +146,7 @@ async def test_guessed_references_are_listed_and_marked(head: LocalHead) -> None
     listed = {one["filename"]: one.get("guess") for one in await head.data("GET", "/head/files/references")}
 
     guessed = dict.fromkeys(("attic/tools.tar", "spare.iso", "old.ks", "old.tar"), True)
-    assert listed == dict.fromkeys(("root.img", "vmlinuz", "tools.tar")) | guessed
+    assert listed == dict.fromkeys(("root.img", "vmlinuz", "tools.tar", "node.ks")) | guessed
     for name, guess in (("tools.tar", None), ("old.tar", True), ("rocky.img", True)):
         assert [one.get("guess") for one in await head.data("GET", f"/head/files/references?filename={name}")] == [
             guess
