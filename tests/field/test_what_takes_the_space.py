@@ -204,6 +204,8 @@ async def test_a_recursive_removal_says_briefly_what_stays(local):
     for name in ("old.iso", "maybe.iso", *(f"el9/{number}.rpm" for number in range(1100))):
         put(local.store, f"pub/{name}")
     await boot_menu(local, f"repo {URL}/pub/el9/\n# maybe.iso\n")
-    said = (await local.ctl("files", "rm", "--recursive", "--yes", "pub")).stdout
+    done = await local.ctl("files", "rm", "--recursive", "--yes", "pub")
+    said = done.stdout
+    assert done.returncode == 0
     assert all(part in said for part in ("Removed pub/old.iso", "menu.cfg:2", "bootconfig node", "1101 files"))
     assert len(said.splitlines()) < 10

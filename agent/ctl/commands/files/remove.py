@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from posixpath import normpath
 from typing import Any
 
 from agent.base.formatting import join_some
@@ -87,16 +88,21 @@ def _to_result(arguments: Arguments, answer: RemovalAnswer, planned: Sequence[St
         directories=_list_directories(arguments),
         is_dry_run=arguments.dry_run,
     )
-    status = degraded_if(_is_incomplete(removal, planned))
+    status = degraded_if(_is_incomplete(arguments, removal, planned))
     removal_views = views.with_folding(views.removed, removal.meta)
     return Result(removal, *removal_views, json=answer.as_json(), exit_status=status, changed=bool(removal.files))
 
 
-def _is_incomplete(removal: Removal, planned: Sequence[StoredFile]) -> bool:
+def _is_incomplete(arguments: Arguments, removal: Removal, planned: Sequence[StoredFile]) -> bool:
     if removal.has_errors and not removal.is_dry_run:
         return True
     kept = {file.filename for file in removal.meta["kept"]}
-    if removal.are_named:
+    if arguments.recursive and not arguments.overrule:
+        # Needed files below a directory are meant to stay. A name that stays itself is misspelt, or a needed file.
+        names = [f"/{normpath(resolve_filename(arguments.agent, name))}" for name in arguments.filename]
+        if any(name.endswith(f"/{normpath(filename)}") for name in names for filename in kept):
+            return True
+    elif removal.are_named:
         return bool(kept)
     return any(file.filename in kept for file in planned)
 
