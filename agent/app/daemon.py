@@ -39,6 +39,8 @@ MAX_READY_DELAY = 2.0
 """Seconds that READY=1 waits for the state of the services. Without D-Bus, the agent serves everything else."""
 FINISH_TIMEOUT = 3.0
 """Seconds that the exit waits for work on the disks. All of it is safe against a crash."""
+_MAX_WATCHDOG_DELAY = 1.0
+"""Seconds. If the watchdog's own timer is later than this, the whole process has not run."""
 TRIM_INTERVAL = 30.0
 """Seconds."""
 
@@ -231,15 +233,20 @@ async def _run_watchdog(loops: Loops) -> None:
     microseconds, pid = os.environ.get("WATCHDOG_USEC", ""), os.environ.get("WATCHDOG_PID", "")
     if not microseconds.isdigit() or (pid and pid != str(os.getpid())):
         return
+    interval = int(microseconds) / 2_000_000
     was_stuck = False
+    due = time.monotonic()
     while True:
-        stuck = loops.stuck_names(time.monotonic())
+        now = time.monotonic()
+        was_paused = now - due > _MAX_WATCHDOG_DELAY  # Then the loops have not had their turn yet.
+        stuck = [] if was_paused else loops.stuck_names(now)
         if not stuck:
             sd_daemon.notify("WATCHDOG=1")
         elif not was_stuck:
             log.error("Loops are stuck", loops=stuck, todo="systemd will restart the agent; report this as a bug")
         was_stuck = bool(stuck)
-        await asyncio.sleep(int(microseconds) / 2_000_000)
+        due = now + interval
+        await asyncio.sleep(interval)
 
 
 async def _trim_heap(loops: Loops) -> None:

@@ -49,6 +49,7 @@ class FakeEtcd:
         self.asked_for_status: list[str] = []
         self.new_leaders: list[int] = []
         self.changes: list[tuple[str, object]] = []
+        self.timeouts = 0
         self.own_url: str | None = None
         self.version = ""
         self.refusal: Unavailable | None = None
@@ -65,7 +66,9 @@ class FakeEtcd:
 
     async def status(self, url: str, *_: object) -> StatusResponse:
         self.asked_for_status.append(url)
-        if url == self.own_url:
+        if url == self.own_url and self.timeouts:
+            self.timeouts -= 1
+        elif url == self.own_url:
             return StatusResponse(leader=MEMBERS[PEER].id)
         if url not in HEADS.keys() - self.silent:
             raise Unavailable("the member does not answer")
@@ -217,15 +220,38 @@ async def test_only_a_head_that_keeps_its_vote_removes_the_other_of_two(member: 
 
 async def test_time_without_a_quorum_does_not_count_against_a_silent_member(member: Member) -> None:
     member.etcd.is_down = True
-    with pytest.raises(Unavailable, match="no member answers"):
-        await member.reconcile()
-    member.clock.move(REPLACE_AFTER + 1)
+    for _ in range(6):
+        with pytest.raises(Unavailable, match="no member answers"):
+            await member.reconcile()
+        member.clock.move(REPLACE_AFTER + 1)
     member.etcd.is_down = False
     await member.reconcile()
     assert not member.is_retired
-    member.clock.move(REPLACE_AFTER + 1)
-    await member.reconcile()
+    await watch(member, REPLACE_AFTER + 5)
     assert member.is_retired
+
+
+async def watch(member: Member, seconds: float) -> None:
+    for _ in range(int(seconds / 5)):
+        member.clock.move(5)
+        await member.reconcile()
+
+
+async def test_a_pause_of_the_agent_does_not_count_against_a_silent_member(member: Member) -> None:
+    await member.reconcile()
+    member.clock.move(3600)
+    await watch(member, REPLACE_AFTER / 2)
+    assert not member.is_retired
+
+
+@pytest.mark.parametrize("pause", ["between two passes", "during the request"])
+async def test_a_member_that_answers_after_a_pause_stays(member: Member, pause: str) -> None:
+    await watch(member, REPLACE_AFTER)
+    member.clock.move(14)
+    member.etcd.own_url = OWN_URL
+    member.etcd.timeouts = int(pause == "during the request")
+    await member.reconcile()
+    assert not member.is_retired
 
 
 @pytest.mark.parametrize(("problem", "refuses"), [("another program uses its port", False), (None, True)])
@@ -234,7 +260,7 @@ async def test_a_member_that_may_not_start_is_not_replaced(
 ) -> None:
     member.unit.problem = problem
     member.unit.refuses = refuses
-    for _ in range(2):
+    for _ in range(6):
         with pytest.raises(Unavailable) as refused:
             await member.reconcile()
         assert refused.value.code == "member-down"
@@ -565,7 +591,10 @@ async def test_a_learner_that_does_not_start_in_time_loses_its_place(member: Mem
     await member.registry.load()
     member.etcd.listed[PEER] = replace(MEMBERS[PEER], name="", learner=True)
     assert await member.next_change(leader=ME) is None
-    member.clock.move(LEARNER_TIMEOUT + 1)
+    member.clock.move(3600)  # A pause of the agent.
+    for _ in range(4):
+        assert await member.next_change(leader=ME) is None
+        member.clock.move(LEARNER_TIMEOUT / 4)
     await member.next_change(leader=ME)  # This pass notices the delay.
     assert await member.next_change(leader=ME) == EtcdMemberChange(MemberAction.REMOVE, PEER, MEMBERS[PEER].id)
 

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
+from agent.base.observed_time import ObservedDuration
 from agent.cluster.etcd_member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import EtcdMemberChange, MemberAction, next_deputy_change, next_member_change
@@ -73,7 +74,7 @@ class MemberChanger:
         self._store = store
         self._clock = clock
         self._awaited: EtcdMemberStatus | None = None
-        self._awaited_since = 0.0
+        self._awaited_for = ObservedDuration(clock.monotonic())
         self._refused_since: float | None = None
         self._stalled: EtcdMemberStatus | None = None
 
@@ -281,10 +282,11 @@ class MemberChanger:
         """Return for how many seconds the cluster has waited for this learner to start, or to catch up."""
         now = self._clock.monotonic()
         if learner is None or learner != self._awaited:
-            self._awaited, self._awaited_since = learner, now
-        if now - self._awaited_since > LEARNER_TIMEOUT:
+            self._awaited = learner
+            self._awaited_for = ObservedDuration(now)
+        if self._awaited_for.observe(now) > LEARNER_TIMEOUT:
             self._stalled = learner
-        return now - self._awaited_since
+        return self._awaited_for.seconds
 
     def _all_heads(self) -> dict[str, Head]:
         return {**self._registry.members.heads, **self._registry.members.evicted}

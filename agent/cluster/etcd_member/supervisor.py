@@ -19,6 +19,7 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Pause
+from agent.base.observed_time import ObservedDuration
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.checks import MemberChecks
@@ -107,7 +108,7 @@ class MemberSupervisor:
         self._started_at = clock.monotonic()
         """A join ends with a restart of the agent, so it was before this."""
         self._gives_up_member = False
-        self._unresponsive_since: float | None = None
+        self._silence: ObservedDuration | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
         self._outdated_url: str | None = None
         """The client URL of this head's member while it works with former settings, and waits for its restart."""
@@ -225,7 +226,7 @@ class MemberSupervisor:
         elif status is not None:
             await interruptions.run_in_turn("restart this head's member of the database", self._restart_member)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
-        has_work = change or self.problem or self._unresponsive_since or must_interrupt
+        has_work = change or self.problem or self._silence or must_interrupt
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
         is_waiting = change is not None or own is None or must_interrupt or any(member.learner for member in listed)
         if is_waiting and self._quick_passes_left:
@@ -255,7 +256,7 @@ class MemberSupervisor:
             try:
                 await self._run_existing_member()
             finally:
-                self._unresponsive_since = None  # No member answers without a quorum, so this one is not lost.
+                self._silence = None  # No member answers without a quorum, so this one is not lost.
             raise
         await self._check_removed()
         if self.problem is _NO_DATA:
@@ -282,10 +283,14 @@ class MemberSupervisor:
     async def _run_own_member(
         self, listed: Sequence[ListedMember], own: ListedMember | None, head: Head | None, status: StatusResponse | None
     ) -> None:
-        since = self._unresponsive_since
-        is_silent = since is not None and self._clock.monotonic() - since > REPLACE_AFTER
-        if since is not None and not is_silent and status is None and self._store.has_quorum:
-            is_silent = await self._checks.is_ahead(self._local_member(), listed)
+        is_silent = False
+        if self._silence is not None and status is None:
+            if self._silence.observe(self._clock.monotonic()) > REPLACE_AFTER:
+                # The request may have timed out because this agent was paused.
+                status = await self.cluster.status(self._client_url) if own is not None else None
+                is_silent = status is None
+            elif self._store.has_quorum:
+                is_silent = await self._checks.is_ahead(self._local_member(), listed)
         step = next_own_member_step(
             head,
             own,
@@ -372,17 +377,18 @@ class MemberSupervisor:
         self._outdated_url = url if outdated is not None and outdated.leader else None
         self._update_endpoints()
         if self._outdated_url:  # The quorum may need it, so its restart is planned work.
-            self._unresponsive_since = self.problem = None
+            self._silence = self.problem = None
             return
         if status is not None and is_current:
-            self._unresponsive_since = self._refusal = None
+            self._silence = self._refusal = None
             self.problem = await self._checks.running_member_problem(member, self._membership.etcd_version, status)
             await self._unit.mark_initialized()
             return
-        if self._unresponsive_since is None:
-            self._unresponsive_since = self._clock.monotonic()
+        if self._silence is None:
+            self._silence = ObservedDuration(self._clock.monotonic())
         if problem := await self._checks.start_problem(member, self._membership.etcd_version):
-            self.problem, self._unresponsive_since = problem, None  # Its data are intact, so it is not lost.
+            self.problem = problem
+            self._silence = None  # Its data are intact, so it is not lost.
             self._refusal = None
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
@@ -392,9 +398,9 @@ class MemberSupervisor:
             self._next_start = self._clock.monotonic() + REFUSED_START_INTERVAL
         if self._refusal is not None:
             self.problem = self._refusal
-            self._unresponsive_since = None  # It is not lost, and a new member would start without the unit's check.
+            self._silence = None  # It is not lost, and a new member would start without the unit's check.
             raise Unavailable(self._refusal, code="member-down")
-        is_late = self._clock.monotonic() - self._unresponsive_since > READY_TIMEOUT
+        is_late = self._silence.observe(self._clock.monotonic()) > READY_TIMEOUT
         self.problem = (
             Message("this head's member of the database does not answer: {}", SEE_MEMBER_JOURNAL)
             if is_late and self._store.has_quorum
@@ -439,7 +445,7 @@ class MemberSupervisor:
     async def _save_member_name(self, member: str) -> None:
         if member != self._membership.member:
             await self._save_membership(replace(self._membership, member=member))
-            self._unresponsive_since = self._outdated_url = None
+            self._silence = self._outdated_url = None
             self._update_endpoints()
 
     async def _has_data(self) -> bool:

@@ -15,6 +15,7 @@ from typing_extensions import override
 
 from agent import __version__
 from agent.base.disks import Disks
+from agent.base.observed_time import observed_timeout
 from agent.config import CheckConfig
 from agent.services.health.check_state import ProbeResult
 from agent.services.health.udp_probes import probe_udp
@@ -72,7 +73,7 @@ class HealthProbe:
         try:
             if not (check.http or check.tcp):
                 return await probe_udp(url, addresses, check.timeout)
-            async with asyncio.timeout(check.timeout):
+            async with observed_timeout(check.timeout):
                 if check.http:
                     return await _probe_http(check, addresses, trust)
                 return await _probe_tcp(addresses)

@@ -18,6 +18,7 @@ from urllib.parse import SplitResult
 
 from aiohttp.abc import ResolveResult
 
+from agent.base.observed_time import observed_timeout
 from agent.config.check_targets import dns_question, tftp_file
 from agent.services.health.check_state import ProbeResult
 
@@ -56,7 +57,7 @@ async def probe_udp(url: SplitResult, addresses: Sequence[ResolveResult], timeou
     for address in addresses:
         try:
             with socket.socket(address["family"], socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
-                async with asyncio.timeout(timeout / len(addresses)):
+                async with observed_timeout(timeout / len(addresses)):
                     return await probe(sock, (address["host"], address["port"]), url)
         except OSError as err:
             errors.append(err)
