@@ -29,6 +29,7 @@ class ObservedDuration:
 async def observed_timeout(seconds: float) -> AsyncIterator[None]:
     """Like `asyncio.timeout`, but a pause of this process uses up at most a tenth of the time."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.Handle
 
     def tick(left: int) -> None:
         nonlocal timer
