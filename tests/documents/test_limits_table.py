@@ -17,6 +17,7 @@ from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import budget, links, walk
 from agent.files.references.match import scope
+from agent.files.references.match.root_texts import MAX_SINGLED_OUT
 from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES, MAX_UNSEARCHED_FILES
 from agent.files.references.texts import reader as text_reader
@@ -149,6 +150,7 @@ LIMITS = {
         walk.MAX_DEPTH,
     ),
     "source files, such as `*.py`, in one tree of an unpacked root file system": MAX_SITE_SOURCES,
+    "files in the source trees of a root file system that one word singles out": MAX_SINGLED_OUT,
     "files of root file systems and their software that a pattern of `keep`, such as `*.py`, matches": (
         MAX_KEPT_SYSTEM_FILES
     ),

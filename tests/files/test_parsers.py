@@ -25,7 +25,7 @@ from agent.files.references.match.scope import Scope
 from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.texts.memory import KnownText, TextTable
 from agent.files.references.words.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
-from agent.files.references.words.locations import scan_locations
+from agent.files.references.words.locations import scan_locations, scan_script_locations
 from agent.files.references.words.scanner import Scan, TextScanner, scan_field, scan_names
 from agent.records.file_references import extract_names, find_references, is_text
 from tests.support.any_input import for_any
@@ -96,6 +96,7 @@ def use(scan: Scan) -> None:
 def test_any_text_file(text: str) -> None:
     use(TextScanner().scan(text, 100_000))
     use(scan_locations(text))
+    use(scan_script_locations(text))
 
 
 @for_any(text=FIELDS, is_file=st.booleans(), is_free_text=st.booleans())

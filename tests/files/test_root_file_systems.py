@@ -70,8 +70,9 @@ async def keeps_driver(setup):
         ("file:///media file:/media http://localhost/media", False),
     ],
 )
-async def test_only_the_network_locations_in_etc_count(line, expected):
-    assert await keeps_driver(make_root({"etc/settings": line}, "cp a /etc/")) == expected
+@pytest.mark.parametrize("path", ["etc/settings", "usr/local/sbin/firstboot"])
+async def test_only_the_network_locations_count(path, line, expected):
+    assert await keeps_driver(make_root({path: line}, "cp a /etc/")) == expected
 
 
 async def test_a_location_is_a_guess_with_its_line_and_other_heads_get_no_other_word():
@@ -139,7 +140,7 @@ async def test_the_target_of_a_link(link, target, text, expected):
     [
         (sources("opt/python/lib/python3.12"), "opt/python/lib/python3.12/json/tool.py"),
         (sources("usr/local/lib/perl5/5.40/Pod", ".pm"), "usr/local/lib/perl5/tool.pl"),
-        (sources("opt/go/a", ".go", MAX_SITE_SOURCES) | sources("opt/go/b", ".go", 1), "opt/go/tool.txt"),
+        (sources("opt/src/go/a", ".go", MAX_SITE_SOURCES) | sources("opt/src/go/b", ".go", 1), "opt/src/go/tool.txt"),
         (sources("opt/python/lib/python3.12") | {"opt/python/bin/python3.12": ""}, "opt/python/bin/tool.py"),
         ({}, "opt/gcc/include/tool.h"),
         ({}, "usr/local/share/doc/tool.txt"),
@@ -196,8 +197,8 @@ async def test_a_text_that_keep_matches_with_a_star(pattern, others, text, expec
 async def test_the_network_locations_count_in_software_below_a_named_small_tree():
     texts = {**sources("opt/site/app"), "opt/site/app/gpu.py": DOWNLOAD}
     assert await keeps_driver(make_root(texts, f"{URL}/node/opt/site/"))
-    assert not await keeps_driver(make_root(texts, "cd /opt/site"))
-    assert not await keeps_driver(make_root(texts))
+    assert await keeps_driver(make_root(texts, "cd /opt/site"))
+    assert not await keeps_driver(make_root(texts, boot="text"))
 
 
 @pytest.mark.parametrize("path", ["usr/lib/tool.py", "opt/app/share/doc/tool.py"])
@@ -241,15 +242,14 @@ async def test_a_small_tree_of_software_that_keep_matches_with_a_star(pattern, t
 async def test_a_guess_names_a_script_in_a_large_tree_of_the_site(line, path, text):
     scripts = {"opt/site/setup.sh": ". ./gpu.conf", "opt/site/bin/start": "python gpu.py", f"opt/site/{path}": text}
     assert await keeps_driver(make_root(sources("opt/site") | scripts, line))
-    assert not await keeps_driver(make_root(sources("opt/site") | scripts))
+    assert await keeps_driver(make_root(sources("opt/site") | scripts)) == (text == DOWNLOAD)
 
 
 @pytest.mark.parametrize(
     ("others", "path", "line"),
     [
         (sources("opt/site"), "opt/site/gpu.py", "python $role.py"),
-        (sources("opt/site"), "opt/site/hooks/10-gpu", "run-parts /mnt/sysimage/opt/site/hooks"),
-        (sources("opt/site"), "opt/site/urls.txt", "wget -i urls.txt"),
+        (sources("opt/site/hooks"), "opt/site/hooks/10-gpu", "run-parts /mnt/sysimage/opt/site/hooks"),
         (sources("usr/local/lib/site"), "usr/local/lib/site/gpu.py", "python gpu.py"),
         ({f"opt/site/{n}/gpu.py": "pass" for n in range(MAX_SITE_SOURCES)}, "opt/site/gpu.py", "python gpu.py"),
     ],
@@ -266,11 +266,12 @@ async def test_a_weaker_guess_in_software_takes_the_network_locations(others, pa
         ({f"opt/app/{n}/gpu.py": "pass" for n in range(MAX_SMALL_TREE)}, "opt/app/gpu.py"),
     ],
 )
-async def test_a_pattern_has_no_library_and_no_huge_tree_read(others, path):
-    assert not await keeps_driver(make_root({**others, path: DOWNLOAD}, "python $role.py"))
+async def test_a_pattern_has_no_library_and_no_huge_tree_read_in_full(others, path):
+    assert not await keeps_driver(make_root({**others, path: COPY}, "python $role.py"))
+    assert await keeps_driver(make_root({**others, path: DOWNLOAD}, "python $role.py"))
 
 
-@pytest.mark.parametrize(("text", "expected"), [(DOWNLOAD, True), (COPY, False)])
-async def test_a_guess_in_a_source_file_starts_no_cascade(text, expected):
+@pytest.mark.parametrize("text", [DOWNLOAD, COPY])
+async def test_a_source_file_names_the_next_script(text):
     scripts = {"opt/site/main.py": 'run("gpu.py")', "opt/site/gpu.py": text}
-    assert await keeps_driver(make_root(sources("opt/site") | scripts, "python main.py")) == expected
+    assert await keeps_driver(make_root(sources("opt/site") | scripts, "python main.py"))

@@ -30,6 +30,7 @@ class Frontier:
         self._entered = set[tuple[str, Reach, bool]]()
         self._in_small_trees = set[str]()
         self._for_locations = set[str]()
+        self._kept = set[str]()
         self._parents_of_named = set[str]()
         self._searched_for_lists = set[str]()
 
@@ -56,6 +57,8 @@ class Frontier:
             path, edge = pending.pop()
             checkpoint(path)
             self._parents_of_named.add(parent_of(path))
+            if self._scope.has_roots:
+                self._kept.add(path)
             if path not in self._index.subdirectories:
                 if self._index.targets_of(path):
                     continue
@@ -71,6 +74,12 @@ class Frontier:
         for path in for_locations:
             self.queue_for_locations(path, [path])
         return texts.union(whole)
+
+    def take_kept(self) -> list[str]:
+        """Return what edges have named since the last call, if the store has a root file system."""
+        paths = sorted(self._kept)
+        self._kept.clear()
+        return paths
 
     def take_small_trees(self) -> list[str]:
         """Return the other files of the small trees since the last call."""

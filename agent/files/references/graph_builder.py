@@ -21,7 +21,7 @@ from agent.files.references.links import KnownLinks
 from agent.files.references.match.edge import Match, Strength
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.matcher import Matcher
-from agent.files.references.match.scope import Scope
+from agent.files.references.match.scope import MAX_SMALL_TREE, Scope
 from agent.files.references.match.store_index import StoreIndex, name_of
 from agent.files.references.roots.configured import Protection, divide_kept, find_kept, find_unsearched, list_unmatched
 from agent.files.references.roots.fields import ObjectKey, key_of, scan_objects, scan_released, select_booted
@@ -98,6 +98,7 @@ class GraphBuilder:
         kept = await asyncio.to_thread(_list_protected, index, inputs)
         await self._follow_text_roots(walk, kept)
         await walk.follow_small_trees()
+        await walk.follow_root_texts()
         await walk.read_checksum_lists()
         graph.roots |= await asyncio.to_thread(_list_small_tree_roots, graph, kept)
         if inputs.unsearched:
@@ -111,7 +112,7 @@ class GraphBuilder:
         await self._follow_former_roots(walk, inputs.released)
 
         shared = {root for one, root, _ in fields if isinstance(one, Record)}
-        await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared))
+        await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared, self._scope))
         self._cache.retain(reader.versions)
         self._unread = origins
         by_object: dict[ObjectKey, list[Source]] = {}
@@ -194,6 +195,7 @@ class GraphBuilder:
             walk.graph.former_roots |= roots
             await walk.follow(list(roots), strength)
         await walk.follow_small_trees()
+        await walk.follow_root_texts()
         await walk.read_checksum_lists()
 
     def _find_origin(self, graph: Graph, path: str) -> object:
@@ -279,11 +281,14 @@ def _exists(index: StoreIndex, name: str) -> bool:
     return any(index.files_named(path) or any(map(index.files.get, index.walk(path))) for path in paths)
 
 
-def _list_own_texts(graph: Graph, shared: Iterable[Source]) -> list[KnownText]:
+def _list_own_texts(graph: Graph, shared: Iterable[Source], scope: Scope) -> list[KnownText]:
     """`shared` are the roots that all heads have. Another head cannot know what else leads to a text."""
     own_roots = [root for root, referrer in graph.roots.items() if referrer.kind != TEXT_FILE]
     reached = graph.mark(own_roots).texts if graph.texts else {}
-    private = reached.keys() - graph.mark(shared).texts.keys() if reached else ()
+    private = reached.keys() - graph.mark(shared).texts.keys() if reached else set()
+    # A head that lacks a root file system knows only these files of it, and reads them only as a small tree.
+    if sum(map(scope.is_in_root, graph.texts)) > MAX_SMALL_TREE:
+        private.update(text for text in reached if text.is_in_small_tree)
     known = []
     for path, texts in sorted(graph.texts.items()):
         for text in texts:

@@ -35,6 +35,8 @@ class Match(NamedTuple):
     """The word is the path of a file, or a URL on a head. Only that has a system's own file read: see `Scope`."""
     is_by_name: bool = False
     """The word has the whole name of the file, though perhaps not its directory."""
+    is_assembled: bool = False
+    """The name consists of several words of the text."""
 
     @property
     def is_certain(self) -> bool:

@@ -62,7 +62,7 @@ class PieceRule:
             split = _split_into(name, numbers)
             if _can_assemble(name, split, numbers):
                 for paths in filter(None, (entries.find(name) for entries in self._groups)):
-                    yield Edge(numbers[split[0]], Match(" ... ".join(split), paths))
+                    yield Edge(numbers[split[0]], Match(" ... ".join(split), paths, is_assembled=True))
 
 
 def _list_pieces(line: Line) -> tuple[str, ...]:

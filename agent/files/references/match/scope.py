@@ -34,7 +34,7 @@ class Zone(Enum):
     SOFTWARE = auto()
     """As `SYSTEM`, and all shell scripts that an edge leads to. Those are few, and may be the site's.
 
-    `Scope.divide_guessed` adds the other texts that may be the site's.
+    `Scope.divide_guessed` and `RootTexts` add the other texts that may be the site's.
     """
     UNSEARCHED = auto()
     """Those that a certain path names."""
@@ -72,6 +72,7 @@ class Scope:
         self._borders: dict[str, Zone] = {"": Zone.OPEN}
         """The directories at which a zone begins."""
         self._zones: dict[str, Zone] = {}
+        self._source_trees: dict[str, bool] = {}
         self._recognized = set[str]()
         for root in self._roots:
             self._borders |= {join(root, name): Zone.SYSTEM for name in _SYSTEM_DIRECTORIES}
@@ -83,9 +84,18 @@ class Scope:
             self._borders |= dict.fromkeys(software, Zone.SOFTWARE)
             self._recognized.update(path for path in software if is_recognized(index, path))
 
+    @property
+    def has_roots(self) -> bool:
+        """Whether the store has an unpacked root file system."""
+        return bool(self._roots)
+
     def is_in_root(self, path: str) -> bool:
         """Return whether a path is in an unpacked root file system."""
-        return not self._roots.isdisjoint(iter_parents(path))
+        return self.root_of(path) is not None
+
+    def root_of(self, path: str) -> str | None:
+        """Return the innermost root file system that has a path."""
+        return next(filter(self._roots.__contains__, iter_parents(path)), None)
 
     def is_installed(self, path: str) -> bool:
         """Return whether a file or a directory belongs to a system or to installed software."""
@@ -95,7 +105,9 @@ class Scope:
         """Return whether only the number of sources makes a directory software. The site may have written them."""
         if self.zone_of(directory) is not Zone.SOFTWARE:
             return False
-        return self._recognized.isdisjoint((directory, *iter_parents(directory)))
+        if directory not in self._source_trees:
+            self._source_trees[directory] = self._recognized.isdisjoint((directory, *iter_parents(directory)))
+        return self._source_trees[directory]
 
     def is_configuration(self, directory: str) -> bool:
         """Return whether a directory is in `etc` or `usr/local/etc` of a root file system."""

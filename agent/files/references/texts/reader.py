@@ -16,7 +16,7 @@ from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion, T
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import BudgetExceeded, checkpoint
 from agent.files.references.match.scope import is_boot_file
-from agent.files.references.words.locations import scan_locations
+from agent.files.references.words.locations import scan_locations, scan_script_locations
 from agent.files.references.words.scanner import TextScanner, TextTooLarge
 from agent.files.references.words.word import Line, Scan, Word
 
@@ -59,6 +59,18 @@ class Quota(Enum):
     """Only a small tree. There the answer names the text."""
     LOCATIONS = auto()
     """As a small tree, but only the network locations of the text are scanned and counted."""
+    ROOT_TEXTS = auto()
+    """As a small tree, for what only the rules of `RootTexts` lead to."""
+    ROOT_LOCATIONS = auto()
+    """As `LOCATIONS`, for the texts that are searched only because they are in a root file system."""
+
+    @property
+    def is_weak(self) -> bool:
+        """Whether all words of its texts are guesses, and an unread text is not worth a warning."""
+        return self not in (Quota.CERTAIN, Quota.GUESS)
+
+
+_LOCATION_SCANNERS = {Quota.LOCATIONS: scan_locations, Quota.ROOT_LOCATIONS: scan_script_locations}
 
 
 class _Known(NamedTuple):
@@ -135,8 +147,7 @@ class TextReader:
         self._usage = {
             Quota.CERTAIN: _Usage(MAX_TOTAL_SIZE, MAX_SCRIPT_SIZE),
             Quota.GUESS: _Usage(MAX_TOTAL_SIZE, MAX_FILE_SIZE),
-            Quota.SMALL_TREE: _Usage(MAX_SMALL_TREES_SIZE, MAX_SCRIPT_SIZE),
-            Quota.LOCATIONS: _Usage(MAX_SMALL_TREES_SIZE, MAX_SCRIPT_SIZE),
+            **{quota: _Usage(MAX_SMALL_TREES_SIZE, MAX_SCRIPT_SIZE) for quota in Quota if quota.is_weak},
         }
 
     async def read(self, paths: Sequence[str], quota: Quota) -> dict[str, Content]:
@@ -144,8 +155,8 @@ class TextReader:
         contents: dict[str, Content] = dict.fromkeys(paths, Unread.LOST)
         for batch in batches(paths):
             versions = await self._store.stat_versions(batch)
-            if quota is Quota.LOCATIONS:
-                versions = {path: _version_for_locations(file) for path, file in versions.items()}
+            if quota in _LOCATION_SCANNERS:
+                versions = {path: _version_for_locations(file, quota) for path, file in versions.items()}
             for files in _split_by_size(versions):
                 if all(_is_small(size) or version in self._cache.known for size, version in files.values()):
                     contents |= await self._read_files(files, quota)
@@ -242,12 +253,12 @@ def _choose_quota(path: str, size: int | None, quota: Quota) -> Quota:
     return Quota.GUESS if quota is Quota.CERTAIN and not is_script else quota
 
 
-def _version_for_locations(file: FileVersion) -> FileVersion:
+def _version_for_locations(file: FileVersion, quota: Quota) -> FileVersion:
     """Return another version, so that the cache never gives the locations of a text in place of all its words."""
     size, version = file
     if version is None:
         return file
-    return size, hash((version, Quota.LOCATIONS))
+    return size, hash((version, quota))
 
 
 def _scan_text(found: _Known | Unread | str, usage: _Usage, quota: Quota) -> _Known | None:
@@ -260,8 +271,8 @@ def _scan_text(found: _Known | Unread | str, usage: _Usage, quota: Quota) -> _Kn
         return _Known(Unread.EMPTY)
     if usage.is_exceeded:
         return None
-    if quota is Quota.LOCATIONS:
-        scan = scan_locations(found)
+    if quota in _LOCATION_SCANNERS:
+        scan = _LOCATION_SCANNERS[quota](found)
         return _Known(scan, sum(len(word.text) for line in scan.lines for word in line))
     try:
         return _Known(usage.scanner.scan(found, MAX_WORDS), len(found))

@@ -38,6 +38,26 @@ def iter_written_lines(text: str) -> Iterator[tuple[int, str]]:
             yield number, f"# {line}"
 
 
+def iter_lines_with(hint: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
+    """Yield only the lines that have a short `hint`, and those that continue them. The others cost nearly nothing."""
+    number = 0
+    start = 0
+    end = -1
+    for found in _find_blocks(hint, text):
+        if found.start() < end:
+            continue
+        previous = start
+        start = text.rfind("\n", 0, found.start()) + 1
+        number += text.count("\n", previous, start)
+        end = text.find("\n", start)
+        while end >= 0 and text.endswith(_CONTINUED_ENDS, start, end):
+            end = text.find("\n", end + 1)
+        if end < 0:
+            end = len(text)
+        for offset, line in _iter_lines(text[start:end]):
+            yield number + offset, line
+
+
 def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     first: tuple[int, int] | None = None  # The number and the position of the first of some continued lines.
     for number, (start, line) in enumerate(_split_lines(text), start=1):

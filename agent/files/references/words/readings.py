@@ -49,6 +49,8 @@ _CONCATENATION = re.compile(
     rf"""["']{_OPERATOR}(?:[^"']{{1,80}}?{_OPERATOR})?["']|["'](?: |\.\*\.)["']"""
     rf"""|(?<=[\w./-])["']{_OPERATOR}[\w*]+|(?<![\w*])[\w*]++{_OPERATOR}["'](?=[\w./-])"""
 )
+_FORMATTED_NAME = re.compile(r"""(?<=["'])\{\w*+\}(\.\w++)(?=["'])""")
+"""Python's `load(f"{role}.yaml")`, which the other readings cut at the braces."""
 _QUOTED_PATH = re.compile(r"""(?<=["'])[^"'\s/]*+/[^"']*+(?=["'])""")
 _QUOTES = re.compile(r"""["'^\\\u200b-\u200d\u2018-\u201f\ufeff]""")
 _WORD_CHARACTER = re.compile(r"[\w.+~%*/-]")
@@ -141,7 +143,7 @@ _DECODERS: tuple[Callable[[str], str], ...] = (
 
 def mark_computed_parts(line: str) -> set[str]:
     """Return a line with `*` for all that a program may replace. What stands in brackets is also a line of its own."""
-    shapes = set[str]()
+    shapes = {f"*{extension}" for extension in _FORMATTED_NAME.findall(line)}
 
     def take_out(group: re.Match[str]) -> str:
         shapes.add(group[1][1:-1].replace(":-", " "))  # `${name:-default}`
