@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import socket
 import threading
 from concurrent.futures import Future
@@ -9,6 +10,15 @@ from typing import Any
 
 _lookups: dict[tuple[object, ...], Future[Any]] = {}
 """The lookups in progress, by their arguments."""
+
+
+def is_address(host: object) -> bool:
+    """Return whether a host is an IP address, which needs no lookup."""
+    try:
+        ipaddress.ip_address(str(host))
+    except ValueError:
+        return False
+    return True
 
 
 def start_lookup(host: Any, port: Any, **options: Any) -> Future[Any]:

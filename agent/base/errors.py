@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, ClassVar, Self
 
-from agent.base.advice import Message, Text
+from agent.base.advice import Message, Part, Text
+
+CONNECT_TIMEOUT_GUESS = Part("words", ": it is switched off, a firewall is in between, or the MTU is wrong")
+"""The usual causes of a timeout while connecting. A starved agent omits this part, and the advice after it."""
 
 
 class AgentError(Exception):

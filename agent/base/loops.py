@@ -217,7 +217,7 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
         # A lost quorum is one cause, although its reason changes with the age of the records.
         cause = error.code if error.code == "no-quorum" else error.reason
         if outage.should_log(cause) and not isinstance(error, JobFailed):  # A bug has its own line.
-            log.warning("Periodic work failed", loop=loop.name, reason=Worded(error.message))
+            log.warning("Periodic work failed", loop=loop.name, code=error.code, reason=Worded(error.message))
 
 
 def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: float) -> Pause:

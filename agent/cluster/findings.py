@@ -331,7 +331,7 @@ def _describe_unchecked(uid: str, *, in_maintenance: bool) -> Finding:
     if in_maintenance:
         return ok(_MEMBERS, uid, f"{detail}; in maintenance")
     todo = Message(
-        "run there `{}`. If the agent runs, check the firewalls between the heads",
+        "run there `{}`. If the agent runs, check that head's load, and then the firewalls between the heads",
         command("systemctl", "status", AGENT_UNIT, on=uid),
     )
     return warning(_MEMBERS, uid, detail, todo, cause="member-unreachable", items=[uid])

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.loops import Loops
+from agent.base.starvation import StarvationMeter
 from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig
 from agent.doctor.doctor import Doctor, DoctorCheck
@@ -27,11 +28,21 @@ def build_doctor(
     is_absence_planned: Callable[[str], bool],
     live: LiveConfig,
     clock: Clock,
+    starvation: StarvationMeter,
 ) -> Doctor:
     """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
     ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
     finding_log = FindingLog(JsonStateFile(disks, live.config.state.directory / STATE_FILE), is_absence_planned)
     checks = adapt_checks(checks, live.mode)
     return Doctor(
-        disks, loops, checks, head_info, clock, ignored, merge=merge, former_id=former_id, finding_log=finding_log
+        disks,
+        loops,
+        checks,
+        head_info,
+        clock,
+        ignored,
+        merge=merge,
+        former_id=former_id,
+        finding_log=finding_log,
+        measure_starvation=starvation.measure,
     )

@@ -18,6 +18,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
 from agent.base.jobs import JobFailed
 from agent.base.loops import Loops, Pause
+from agent.base.starvation import Starvation
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import (
     THIS_HEAD,
@@ -33,6 +34,7 @@ from agent.doctor.finding import (
 from agent.doctor.finding_log import CONFIRMATION_TIME, CheckRun, FindingLog
 from agent.doctor.ignored import FormerId, IgnoredFinding, IgnoredFindings, add_ignored, compute_id
 from agent.doctor.job_findings import JOBS_CHECK, check_jobs
+from agent.doctor.timeouts import LOAD_CHECK, is_timeout, report_starvation, withhold_advice
 from agent.doctor.wire import Report, ReportFields
 from agent.log.setup import run_outside_request
 
@@ -61,6 +63,8 @@ class DoctorCheckResult:
     unknown_reason: Text | None = None
     unknown_subjects: Collection[str] = ()
     """The subjects that an otherwise complete check could not examine, such as heads that did not answer."""
+    timeouts: Sequence[Finding] = ()
+    """Those of the findings that rest on a timeout alone, although their cause does not say so."""
 
 
 def not_known(reason: Text) -> DoctorCheckResult:
@@ -97,6 +101,7 @@ class Doctor:
         merge: Callable[[Sequence[Finding]], Sequence[Finding]] = list,
         former_id: FormerId | None = None,
         finding_log: FindingLog | None = None,
+        measure_starvation: Callable[[], Starvation | None] = lambda: None,
     ) -> None:
         self._disks = disks
         self._loops = loops
@@ -108,6 +113,7 @@ class Doctor:
         self._merge = merge
         self._former_id = former_id
         self._finding_log = finding_log
+        self._measure_starvation = measure_starvation
         self._problems: list[tuple[str, Finding]] = []
         """The findings of the last run that have an ID, with all items, each after the name of its check."""
         self._lock = asyncio.Lock()
@@ -180,6 +186,15 @@ class Doctor:
             return (), self._clock.monotonic() - self._created
         return self._last_run[1].findings, self._clock.monotonic() - self._last_run[2]
 
+    def note_timeout(self) -> Starvation | None:
+        """Return the starvation that may explain a timeout. The first call that finds one logs the finding."""
+        starvation = self._measure_starvation()
+        if starvation is not None and self._finding_log is not None:
+            finding = _with_id(report_starvation(starvation))
+            finding = replace(finding, ignored=self._ignored.covers(finding))
+            run_outside_request(self._finding_log.raise_now, finding)
+        return starvation
+
     async def watch(self) -> None:
         """Run the checks once a minute, for the journal and the metrics. Runs until cancelled."""
         # Later the disk may hang, and a report must not wait for it.
@@ -235,19 +250,28 @@ class Doctor:
             if not result.is_complete:
                 incomplete.add(name)
             unknown.update((name, subject) for subject in result.unknown_subjects)
+        timeouts: set[str] = set()
+        if starvation := self._measure_starvation():
+            incomplete.add(LOAD_CHECK)  # One run without a timeout does not end the finding in the journal.
+            timeouts.update(compute_id(one) for one in found if is_timeout(one))
+            timeouts.update(compute_id(one) for _, result in results for one in result.timeouts)
+            if late := [one for one in self._merge(found) if one.id in timeouts and not self._ignored.covers(one)]:
+                self.note_timeout()
+                starved = _with_id(replace(report_starvation(starvation), level=worst_level(late)))
+                found.insert(0, starved)
+                problems.append((LOAD_CHECK, starved))
         self._problems = problems
-        ignored = await self._ignored.update(found, incomplete, unknown, self._former_id)
-
-        def is_covered(finding: Finding) -> bool:
-            return finding.id is not None and finding.id in ignored and ignored[finding.id].covers(finding)
-
+        await self._ignored.update(found, incomplete, unknown, self._former_id)
+        is_covered = self._ignored.covers
         # The report has one of the findings with the same sentence. It counts if one of them does.
         counted = {(one.id, one.detail) for one in found if not is_covered(one)}
         findings = [
             replace(finding, ignored=is_covered(finding) and (finding.id, finding.detail) not in counted)
             for finding in sort_findings(self._merge(found))
         ]
-        findings = sort_findings(findings)
+        findings = sort_findings(
+            withhold_advice(one) if one.id in timeouts and not one.ignored else one for one in findings
+        )
         if self._finding_log is not None:
             sources = {finding.id: source for source, finding in problems if finding.id}
             run = CheckRun(findings, sources, incomplete, unknown)

@@ -48,6 +48,7 @@ class Cause(StrEnum):
     RESTART_NEEDED = "restart-needed"
     INVALID_CONFIGURATION = "configuration-invalid"
     NOT_APPLIED = "configuration-not-applied"
+    STARVED = "agent-starved"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,7 @@ class Finding:
     subject: str
     detail: str
     todo: str | None = None
-    """The next steps as plain text. None if the level is `ok`."""
+    """The next steps as plain text. None if the level is `ok`, and for a timeout while the agent is starved."""
     id: str | None = None
     """Identifies the problem (`agent.doctor.ignored`). None if the level is `ok`."""
     ignored: bool = False
@@ -184,6 +185,11 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     return [
         finding for finding in ordered if finding.level is Level.OK or first[finding.subject, finding.detail] is finding
     ]
+
+
+def sort_for_reading(findings: Iterable[Finding]) -> list[Finding]:
+    """Sort like `sort_findings`, but begin with a starved agent, which puts the other findings in doubt."""
+    return sorted(sort_findings(findings), key=lambda finding: finding.ignored or finding.cause != Cause.STARVED)
 
 
 def redact_paths(findings: Sequence[Finding]) -> list[Finding]:

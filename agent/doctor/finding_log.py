@@ -14,7 +14,7 @@ from msgspec import Struct
 from agent.base.advice import Message, Part, Worded
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
-from agent.doctor.finding import THIS_HEAD, Finding, Level
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level
 from agent.doctor.first_step import cut_after_first_step
 from agent.log.head_names import HEAD_NAMES
 
@@ -68,10 +68,11 @@ class _State(NamedTuple):
     is_expected: bool
     """An operator ignores it, or it is about a head whose absence is planned."""
     items: frozenset[str]
+    has_advice: bool
 
-    def is_news_after(self, logged: _State | None) -> bool:
+    def is_news_after(self, logged: _State) -> bool:
         """Return whether a reader needs another line."""
-        if logged is None or self.level is not logged.level:
+        if self.level is not logged.level or (self.has_advice and not logged.has_advice):
             return True
         return (logged.is_expected and not self.is_expected) or not self.items <= logged.items
 
@@ -122,7 +123,7 @@ class FindingLog:
         self._log_ends(run, is_settled=now - self._first_run >= _SETTLING_TIME)
         by_id: dict[str, list[Finding]] = {}
         for finding in run.reported:
-            if finding.id is not None:
+            if finding.id is not None and finding.cause != Cause.STARVED:  # That one comes through `raise_now`.
                 by_id.setdefault(finding.id, []).append(finding)
         # A run without a result neither confirms a finding nor ends its wait.
         self._unconfirmed = {
@@ -133,6 +134,11 @@ class FindingLog:
         }
         for finding_id, findings in by_id.items():
             self._log_if_confirmed(finding_id, findings, run.sources[finding_id], now)
+
+    def raise_now(self, finding: Finding) -> None:
+        """Log a finding without a confirmation, unless it is open. It ends like any other."""
+        if finding.id is not None and finding.id not in self._states:
+            self._log(finding.id, [finding], finding.check)
 
     def _log_ends(self, run: CheckRun, *, is_settled: bool) -> None:
         for finding_id, logged in list(self._open.items()):
@@ -146,22 +152,31 @@ class FindingLog:
     def _log_if_confirmed(self, finding_id: str, findings: Sequence[Finding], source: str, now: float) -> None:
         """`findings` have this ID, and the worst is first."""
         worst = findings[0]
-        items = frozenset(item for finding in findings for item in finding.items)
-        state = _State(worst.level, all(map(self._is_expected, findings)), items)
+        state = self._summarize(findings)
         before = self._states.get(finding_id)
-        if not state.is_news_after(before):
-            self._states[finding_id] = state
+        if before is not None and not state.is_news_after(before):
+            self._states[finding_id] = state._replace(has_advice=before.has_advice)
             self._unconfirmed.pop(finding_id, None)
             return
         waiting = self._unconfirmed.setdefault(finding_id, _Unconfirmed(now, source, worst.subject))
         if now - waiting.since < CONFIRMATION_TIME:
             return
         del self._unconfirmed[finding_id]
+        self._log(finding_id, findings, source)
+
+    def _summarize(self, findings: Sequence[Finding]) -> _State:
+        items = frozenset(item for finding in findings for item in finding.items)
+        return _State(findings[0].level, all(map(self._is_expected, findings)), items, bool(findings[0].todo))
+
+    def _log(self, finding_id: str, findings: Sequence[Finding], source: str) -> None:
+        worst = findings[0]
+        is_new = finding_id not in self._states
+        state = self._summarize(findings)
         self._states[finding_id] = state
         logged = LoggedFinding(source, worst.check, worst.subject, worst.cause or "", _with_names(worst.description))
         self._open[finding_id] = logged
         for finding in findings:
-            _log_finding(finding, _identify(finding_id, logged), is_new=before is None, is_expected=state.is_expected)
+            _log_finding(finding, _identify(finding_id, logged), is_new=is_new, is_expected=state.is_expected)
 
     def _is_expected(self, finding: Finding) -> bool:
         heads = _find_heads([finding.subject, *finding.items], finding.description)

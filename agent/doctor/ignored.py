@@ -115,6 +115,11 @@ class IgnoredFindings:
                 self._ignored = msgspec.convert(await self._state.read() or {}, dict[str, IgnoredFinding])
         return self._ignored
 
+    def covers(self, finding: Finding) -> bool:
+        """Return whether a finding is ignored. Before `load`, none is."""
+        entry = (self._ignored or {}).get(finding.id or "")
+        return entry is not None and entry.covers(finding)
+
     async def save(self, ignored: dict[str, IgnoredFinding]) -> None:
         """Replace the ignored findings. Raises Unavailable, and changes nothing, if the disk fails."""
         if ignored != await self.load() or not self._is_saved:
@@ -127,8 +132,8 @@ class IgnoredFindings:
         incomplete: Collection[str],
         unknown: Collection[tuple[str, str]],
         former_id: FormerId | None,
-    ) -> Mapping[str, IgnoredFinding]:
-        """Apply the result of a run of all checks. Returns the entries that remain."""
+    ) -> None:
+        """Apply the result of a run of all checks."""
         ignored = await self.load()
         if former_id:
             ignored = adopt_former(ignored, found, former_id)
@@ -137,4 +142,3 @@ class IgnoredFindings:
             await self.save(remaining)
         except Unavailable:  # The next run tries again.
             self._ignored, self._is_saved = remaining, False
-        return remaining

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from agent import __version__
 from agent.base import advice
 from agent.base.advice import Message, Text, command, ctl, systemctl
-from agent.base.dns import start_lookup
+from agent.base.dns import is_address, start_lookup
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
@@ -180,9 +180,13 @@ def name_checks(members: Callable[[], ClusterMembers]) -> list[DoctorCheck]:
             addresses = members().addresses_by_host
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
-        results = await asyncio.gather(*map(_resolves, addresses))
-        unresolved = {name: addresses[name] for name, resolves in zip(addresses, results, strict=True) if not resolves}
-        return DoctorCheckResult(check_names(unresolved), is_complete=None not in results)
+        names = [host for host in addresses if not is_address(host)]
+        results = dict(zip(names, await asyncio.gather(*map(_resolves, names)), strict=True))
+        unresolved = {name: addresses[name] for name in names if not results[name]}
+        late = [name for name in names if results[name] is None]
+        findings = check_names(unresolved, late)
+        timeouts = findings if len(late) == len(unresolved) else ()
+        return DoctorCheckResult(findings, is_complete=not late, timeouts=timeouts)
 
     return [DoctorCheck("names", examine)]
 
@@ -259,13 +263,22 @@ def _look_at(uid: str) -> Message:
     return Message("run there `{}`", command("systemctl", "status", AGENT_UNIT, on=uid))
 
 
-def check_names(unresolved: Mapping[str, Sequence[str]]) -> list[Finding]:
-    """Report the host names of other heads that do not resolve. The values are the addresses in their records."""
+def check_names(unresolved: Mapping[str, Sequence[str]], late: Sequence[str] = ()) -> list[Finding]:
+    """Report the host names of other heads whose lookup has failed or, for those in `late`, has timed out.
+
+    The values are the addresses in their records.
+    """
     if not unresolved:
         return []
-    detail = f"etcd needs the names of the other heads, and these do not resolve: {', '.join(unresolved)}"
+    detail = "etcd needs the names of the other heads"
+    if unknown := [name for name in unresolved if name not in late]:
+        detail += f", and these do not resolve: {', '.join(unknown)}"
+    if late:
+        detail += f", and the lookup of these took more than {PEER_TIMEOUT:g} s: {', '.join(late)}"
     lines = ", ".join(f"`{addresses[0]} {shell_quote(name)}`" for name, addresses in unresolved.items() if addresses)
-    todo = "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else "")
+    todo = "fix DNS" if unknown else "if this stays, fix DNS"
+    if lines:
+        todo += f", or add to /etc/hosts: {lines}"
     return [failed("names", THIS_HEAD, detail, todo, cause="name-unresolved", items=unresolved)]
 
 
@@ -333,7 +346,9 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
             )
         elif head.request_error is not None:
             detail = Message("it sends heartbeats, but did not answer a request: {}", head.request_error)
-            todo = Message("{}, and check the firewalls and the MTU between the heads", _look_at(uid))
+            todo = Message(
+                "{}, and check its load. Then check the firewalls and the MTU between the heads", _look_at(uid)
+            )
             found.append(warning("links", uid, detail, todo, cause="head-not-answering"))
     return found or [ok("links", "all heads", "all heads that are up hear each other")]
 

@@ -170,6 +170,8 @@ class Logging:
         `adapt_command` replaces each command in the advice of a line.
         """
         self._adapt_command = adapt_command
+        self.edit_line: Callable[[MutableMapping[str, Any]], None] = lambda _: None
+        """May change each line before it is written, and log another one before it."""
         self._copy = copy
         self._head_uid = head_uid
         self._writer: JournalWriter | None = None
@@ -185,6 +187,7 @@ class Logging:
         """Log lines of this level and above."""
         shared: list[structlog.typing.Processor] = [
             structlog.processors.add_log_level,
+            self._edit,
             add_request_fields,
             HEAD_NAMES,
             structlog.processors.format_exc_info,
@@ -205,6 +208,10 @@ class Logging:
             logger_factory=structlog.PrintLoggerFactory(sys.stderr),
             cache_logger_on_first_use=False,
         )
+
+    def _edit(self, _: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+        self.edit_line(event)
+        return event
 
     @property
     def lost_lines(self) -> int:

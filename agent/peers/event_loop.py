@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any
 
 from typing_extensions import override
 
-from agent.base.dns import start_lookup
+from agent.base.dns import is_address, start_lookup
 
 DNS_TIMEOUT = 0.25
 """Seconds that DNS has for the name of a head. A request to the database has one second."""
@@ -31,6 +32,9 @@ class EventLoop(asyncio.SelectorEventLoop):
     @override
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         """Resolve a name. If DNS fails or is slow, a head has the address in its record. Raises OSError."""
+        if is_address(host):  # Without a wait, no timeout of the caller can blame DNS.
+            options["flags"] = options.get("flags", 0) | socket.AI_NUMERICHOST
+            return socket.getaddrinfo(host, port, **options)
         if (address := next(iter(self._known_addresses.get(host, ())), None)) is not None:
             key = (host, port, *options.items())
             late = self._late_lookups.pop(key, None)

@@ -113,7 +113,14 @@ async def _examine_health(supervisor: Supervisor, health_checker: HealthChecker,
         if passed < len(units):
             detail += f"; {len(units) - passed} without a result"
         found = [ok(_HEALTH_CHECKS, "all services", detail)]
-    return DoctorCheckResult(found, is_complete=all(map(health_checker.is_conclusive, present)))
+    late = {short_name(unit.name) for unit in present if _has_timed_out(health_checker, unit)}
+    timeouts = [finding for finding in found if finding.subject in late]
+    return DoctorCheckResult(found, is_complete=all(map(health_checker.is_conclusive, present)), timeouts=timeouts)
+
+
+def _has_timed_out(health_checker: HealthChecker, unit: Unit) -> bool:
+    state = health_checker.state(unit)
+    return state is not None and state.last_result is not None and state.last_result.has_timed_out
 
 
 def _has_passed(health_checker: HealthChecker, unit: Unit) -> bool:

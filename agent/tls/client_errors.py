@@ -11,6 +11,7 @@ from enum import Enum, auto
 import aiohttp
 
 from agent.base.advice import Message, Text
+from agent.base.errors import CONNECT_TIMEOUT_GUESS
 from agent.tls.client_contexts import WrongCertificate
 
 CLIENT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
@@ -42,9 +43,7 @@ _WORDING = {
     Failure.UNTRUSTED: "its certificate is not issued by the expected CA: {}",
     Failure.REFUSED: "the connection is refused: nothing listens there, or a firewall rejects it",
     Failure.REJECTED: "it is switched off, or a firewall rejects the connection ({})",
-    Failure.UNREACHABLE: (
-        "no answer to the attempt to connect: it is switched off, a firewall is in between, or the MTU is wrong"
-    ),
+    Failure.UNREACHABLE: "no answer to the attempt to connect",
     Failure.TIMED_OUT: "it did not answer in time",
     Failure.INTERRUPTED: "the connection was interrupted",
 }
@@ -60,9 +59,11 @@ def describe_error(err: BaseException, wording: Mapping[Failure, str] | None = N
 
 
 def explain_error(err: BaseException) -> Text:
-    """Return what `describe_error` does, with the heads that a refused certificate concerns."""
+    """Return what `describe_error` does, with the heads that a refused certificate concerns, or likely causes."""
     if isinstance(err, aiohttp.ClientConnectorCertificateError) and isinstance(err.certificate_error, WrongCertificate):
         return Message("its certificate is not the right one: {}", err.certificate_error.explanation)
+    if classify_error(err)[0] is Failure.UNREACHABLE:
+        return Message.of(describe_error(err), CONNECT_TIMEOUT_GUESS)
     return describe_error(err)
 
 

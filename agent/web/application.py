@@ -55,6 +55,8 @@ class ClusterAccess(Struct, frozen=True):
     """Returns what to do if this head was removed from its cluster."""
     clock_problem: Callable[[], Text | None]
     """Returns what to do if the database has no quorum and the clocks of the heads differ."""
+    explain_timeout: Callable[[errors.AgentError], errors.AgentError] = lambda error: error
+    """Rewords an error that may only mean that this agent is starved."""
 
 
 class ApiApplication:
@@ -115,6 +117,8 @@ class ApiApplication:
                 error = errors.Unavailable(removed, code=err.code)
             elif err.code in ("no-quorum", "two-heads") and clock_problem:
                 error = type(err)(clock_problem, code=err.code)  # The usual advice, a recovery, splits the cluster.
+            else:
+                error = self._cluster.explain_timeout(err)
             error = adapt_error(error, self._live.mode)
             response = await self._answer_error(request, entry, error)
             if err.code == "bad-http":  # It is not certain where the next request begins.

@@ -10,18 +10,16 @@ import pytest
 
 from agent.base.advice import Message, ctl, head
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
-from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
+from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import failed, warning
 from agent.doctor.finding_log import CheckRun, FindingLog
-from agent.doctor.ignored import IgnoredFindings, compute_id
+from agent.doctor.ignored import compute_id
 from agent.log.head_names import HEAD_NAMES
 from agent.log.journald import build_fields
 from tests.base.skipping_loop import SkippingLoop
-from tests.support.fakes.clock import StillClock
+from tests.support.fakes.clinic import Clinic
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
-from tests.support.machine.disks import DISKS
 
 UID = "3f" * 16
 OTHER = "4e" * 16
@@ -33,32 +31,6 @@ NO_RESULT = DoctorCheckResult([], is_complete=False)
 
 def missing(*names):
     return failed("missing files", "file store", "files are missing", "sync", cause="missing", items=names)
-
-
-class Clinic:
-    """A doctor with one check, whose result the test sets."""
-
-    def __init__(self, file=None, clock=None, merge=list):
-        self.result = DoctorCheckResult([])
-        self.clock = clock or StillClock()
-        self.planned = set()
-        self.log = FindingLog(file or MemoryState(), self.planned.__contains__)
-        about = {"uid": "u", "description": "", "version": "1"}
-        checks = [DoctorCheck("a", self._look)]
-        ignored = IgnoredFindings(MemoryState())
-        self.doctor = Doctor(DISKS, Loops(DISKS), checks, lambda: about, self.clock, ignored, 60, merge, None, self.log)
-
-    async def _look(self):
-        return self.result
-
-    async def runs(self, *results, seconds=60):
-        """Run the check with each result. Returns the lines."""
-        with log_lines() as lines:
-            for result in results:
-                self.result = result if isinstance(result, DoctorCheckResult) else DoctorCheckResult(result)
-                self.clock.move(seconds)
-                await self.doctor.examine(local=True)
-        return lines
 
 
 def events(lines):

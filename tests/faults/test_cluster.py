@@ -127,9 +127,9 @@ async def test_dns_is_slow_hangs_and_is_gone(site: Site) -> None:
     _, (head, other) = await on_site_etcd(site, 2)
     site.set_dns("0.5")
     await raises_no_alarm(head, everything(head))
-    for condition in ("hung", "gone"):
+    for condition, observed in (("hung", "took more than 1.5 s"), ("gone", "do not resolve")):
         site.set_dns(condition)
-        await is_named(head, "do not resolve: 10-0-0-2.test", "fix DNS.*10.0.0.2 10-0-0-2.test")
+        await is_named(head, f"{observed}: 10-0-0-2.test", "fix DNS.*10.0.0.2 10-0-0-2.test")
         await other.restart()
 
         async def reaches_it() -> None:

@@ -61,7 +61,7 @@ def http(status: str) -> bytes:
         (http("503 Service Unavailable"), ProbeResult("HTTP status 503")),
         (b"", ProbeResult("it closes the connection without an answer")),
         (b"220 mail.example ESMTP\r\n", ProbeResult("it does not speak HTTP there", restart_may_help=False)),
-        (None, ProbeResult("no answer within 0.3 s")),
+        (None, ProbeResult("no answer within 0.3 s", has_timed_out=True)),
     ],
 )
 async def test_an_answer_over_http(answer: bytes | None, attempt: ProbeResult) -> None:

@@ -133,7 +133,9 @@ async def test_a_restart_may_help_a_closed_port_and_a_silent_server(form):
     assert [await probe(form.format(host)) for host in ("127.0.0.1", "[::1]", "localhost")] == [REFUSED] * 3
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.1", 5000))
-        assert await probe(form.format("localhost"), timeout=0.1) == ProbeResult("no answer within 0.1 s")
+        assert await probe(form.format("localhost"), timeout=0.1) == ProbeResult(
+            "no answer within 0.1 s", has_timed_out=True
+        )
 
 
 @pytest.mark.usefixtures("start")

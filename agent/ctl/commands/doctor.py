@@ -32,7 +32,7 @@ from agent.doctor.finding import (
     Level,
     failed,
     reword,
-    sort_findings,
+    sort_for_reading,
     worst_level,
 )
 
@@ -122,7 +122,7 @@ def _collect_findings(arguments: Arguments, report: AgentReport, failure: CliErr
         of_agent = [finding for finding in of_agent if not _is_checked_on_host(finding)]
     if any(finding.check == "SSH key" and finding.level is not Level.OK for finding in on_host):
         of_agent = [finding for finding in of_agent if finding.cause != "ssh-key-unusable"]
-    return sort_findings([*of_agent, *on_host])
+    return sort_for_reading([*of_agent, *on_host])
 
 
 def _explain_failure(err: CliError, on_host: Sequence[Finding], dev_directory: Path | None) -> Finding:

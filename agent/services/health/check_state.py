@@ -17,6 +17,7 @@ class ProbeResult:
     """False for errors that a restart does not change, such as a certificate of an unknown CA."""
     unresolved: str | None = None
     """The host name that did not resolve."""
+    has_timed_out: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -196,7 +196,8 @@ class HealthChecker:
         new = add_result(old, attempt, self._clock.monotonic(), check)
         self._states[name] = new
         if new.failed and not old.failed:
-            log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures)
+            code = "timeout" if attempt.has_timed_out else None
+            log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures, code=code)
         elif old.failed and not new.failed:
             log.info("Health check passed again", unit=unit.name)
         self._on_result(unit.name)

@@ -61,7 +61,10 @@ class HealthProbe:
         except OSError as err:  # TimeoutError is an OSError.
             silence = f"DNS gave no answer within {RESOLVE_TIMEOUT:g} s"
             return ProbeResult(
-                f"cannot resolve {host}: {err.strerror or silence}", restart_may_help=False, unresolved=host
+                f"cannot resolve {host}: {err.strerror or silence}",
+                restart_may_help=False,
+                unresolved=host,
+                has_timed_out=isinstance(err, TimeoutError),
             )
         try:
             async with asyncio.timeout(self._read_timeout):
@@ -78,7 +81,7 @@ class HealthProbe:
                     return await _probe_http(check, addresses, trust)
                 return await _probe_tcp(addresses)
         except TimeoutError:
-            return ProbeResult(f"no answer within {check.timeout:g} s")
+            return ProbeResult(f"no answer within {check.timeout:g} s", has_timed_out=True)
         except (aiohttp.ClientError, OSError) as err:
             failure, _ = classify_error(err)
             if failure is Failure.UNTRUSTED:

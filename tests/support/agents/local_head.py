@@ -25,6 +25,7 @@ from agent.base.disks import Disks
 from agent.base.endpoint import Endpoint
 from agent.base.environment import Clock
 from agent.base.loops import BackgroundTasks
+from agent.base.starvation import ThreadUsage
 from agent.config import LiveConfig, load
 from agent.config.mode import Mode
 from agent.heartbeat.message import HeartbeatMessage
@@ -115,6 +116,8 @@ class LocalHead(AgentClient):
     agent: AgentComponents
     etcd: UnitManager | None = None
     """Runs the jobs of its etcd member."""
+    usage = ThreadUsage()
+    """What the kernel says about its thread. The load of the test machine does not count."""
 
     def __init__(
         self,
@@ -160,7 +163,7 @@ class LocalHead(AgentClient):
             stack.enter_context(self.listener)
             runtime = build_runtime(self.live, stack, self.end.set)
             self.units = self.make_units(runtime.disks)
-            runtime = structs.replace(runtime, clock=self.clock, units=self.units)
+            runtime = structs.replace(runtime, clock=self.clock, units=self.units, read_thread_usage=lambda: self.usage)
             if self._records is not None:
                 runtime = structs.replace(runtime, open_sqlite=lambda *_: contextlib.nullcontext(self._records))
             self.agent = await build_agent(runtime, self.config, self._tasks, SimpleNamespace(lost_lines=0, probe=None))

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from agent.base.head_names import name_heads
-from agent.doctor.finding import Finding, Level, sort_findings
+from agent.doctor.finding import Finding, Level, sort_for_reading
 from agent.doctor.wire import HeadLine, Report
 from agent.services.wire import Service
 
@@ -55,4 +55,4 @@ class Status(Struct, frozen=True):
         return None
 
     def _list_not_ok(self) -> list[Finding]:
-        return [finding for finding in sort_findings(self.report.findings) if finding.level is not Level.OK]
+        return [finding for finding in sort_for_reading(self.report.findings) if finding.level is not Level.OK]
