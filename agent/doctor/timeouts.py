@@ -49,7 +49,7 @@ _GIVING_UP = ((CTL, "database", "recover"), (CTL, "heads", "evict"))
 
 def report_starvation(starvation: Starvation) -> Finding:
     """Return the finding that has the advice for all timeouts."""
-    detail = f"the agent is {starvation.describe()}. Its timeouts may follow from that alone"
+    detail = f"the agent is {starvation.describe()}, which may be the only cause of its timeouts"
     order = "%MEM" if starvation.is_paging else "%CPU"
     limits = "MemoryHigh,MemoryMax" if starvation.is_paging else "CPUWeight,CPUQuotaPerSecUSec"
     todo = Message(

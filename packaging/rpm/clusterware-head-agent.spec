@@ -53,6 +53,7 @@ Requires:       python(abi) = 3.12
 Requires:       dbus
 Requires:       iproute
 Requires:       polkit >= 0.117
+Requires:       procps-ng
 Requires:       systemd >= 252
 Requires(post): /usr/bin/python3.12
 Requires(post): systemd

@@ -43,7 +43,7 @@ def measure(periods: list[Period]) -> Starvation | None:
         pytest.param([(900, 9, 50, 0), (1, 0, -50, 0), (1, 0, 50, 0), IDLE, IDLE], None, id="a failed read"),
     ],
 )
-def test_starvation_needs_long_waits_and_little_progress(periods: list[Period], is_paging: bool | None) -> None:
+def test_starvation_needs_long_waits_and_little_progress(periods: list[Period], *, is_paging: bool | None) -> None:
     starvation = measure([IDLE] * 60 + periods)
     assert (starvation and starvation.is_paging) is is_paging
 

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from agent.base.advice import Worded
+from agent.base.advice import Worded, head
+from agent.base.endpoint import Endpoint
 from agent.base.errors import AgentError, Conflict, TimedOut, Unavailable
 from agent.base.starvation import Starvation, ThreadUsage
 from agent.cluster.findings import DatabaseFacts, check_database
@@ -22,6 +23,7 @@ from agent.heads.eviction import MAINTENANCE_MESSAGE, TWO_HEADS_MESSAGE
 from agent.heads.findings import name_checks
 from agent.peers.event_loop import EventLoop
 from agent.peers.http import unreachable_error
+from agent.web.router import Route, RouteAccess, add_routes
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clinic import Clinic
 from tests.support.fakes.clock import StillClock
@@ -29,7 +31,7 @@ from tests.support.logs import log_lines
 
 STARVATION = Starvation(2.9, 3.0, is_paging=False)
 (NO_QUORUM,) = check_database(DatabaseFacts("etcd", 0, 45.0))
-NO_CONNECTION = unreachable_error("head2", "https://127.0.0.2", aiohttp.ConnectionTimeoutError())
+NO_CONNECTION = unreachable_error(head("head2"), "https://127.0.0.2", aiohttp.ConnectionTimeoutError())
 SILENT = warning("links", "head2", NO_CONNECTION.message, "check the firewalls", cause="head-not-answering")
 HUNG = silent_disk("file store", Path("/srv"))
 
@@ -86,7 +88,9 @@ async def test_the_journal_has_the_load_once_and_later_the_advice_for_what_remai
     ("event", "level", "is_timeout"),
     [("Head is down", "warning", True), ("Head is down", "info", False), ("Disk does not answer", "error", False)],
 )
-def test_a_warning_about_a_timeout_follows_the_load(clinic: Clinic, event: str, level: str, is_timeout: bool) -> None:
+def test_a_warning_about_a_timeout_follows_the_load(
+    clinic: Clinic, event: str, level: str, *, is_timeout: bool
+) -> None:
     line = {"event": event, "level": level, "todo": "act"}
     with log_lines() as before:
         for _ in range(2):
@@ -114,7 +118,7 @@ def test_an_error_names_the_load_instead_of_a_guess(error: AgentError, guess: st
 
 
 def test_an_error_keeps_what_was_observed() -> None:
-    refused = unreachable_error("head2", "https://127.0.0.2", ConnectionRefusedError(111, ""))
+    refused = unreachable_error(head("head2"), "https://127.0.0.2", ConnectionRefusedError(111, ""))
     assert explain_error(lambda: STARVATION, "u", refused) is refused
     uncertain = TimedOut("the change may have been made")
     assert uncertain.reason in explain_error(lambda: STARVATION, "u", uncertain).reason
@@ -122,7 +126,7 @@ def test_an_error_keeps_what_was_observed() -> None:
 
 @pytest.mark.parametrize(("error", "has_failed"), [(socket.gaierror, True), (TimeoutError, False)])
 async def test_only_a_name_whose_lookup_fails_does_not_resolve(
-    clinic: Clinic, monkeypatch: pytest.MonkeyPatch, error: type[OSError], has_failed: bool
+    clinic: Clinic, monkeypatch: pytest.MonkeyPatch, error: type[OSError], *, has_failed: bool
 ) -> None:
     def fail(*_: object) -> None:
         raise error
@@ -142,10 +146,16 @@ def test_the_event_loop_does_not_wait_for_the_lookup_of_an_address() -> None:
         loop.getaddrinfo("127.0.0.2", 80).send(None)
 
 
-async def test_the_agent_measures_its_own_thread(tmp_path: Path) -> None:
+async def test_the_answer_of_a_starved_agent_names_the_load(tmp_path: Path) -> None:
+    async def time_out(_: object) -> None:
+        raise NO_CONNECTION.copy()
+
     clock = StillClock()
-    async with LocalHead(tmp_path, clock=clock).built() as head:
-        assert head.agent.doctor.note_timeout() is None
-        clock.move(3)
-        head.usage = ThreadUsage(0.05, 2.9)
-        assert head.agent.doctor.note_timeout() == STARVATION
+    route = Route(Endpoint("GET", "/late"), RouteAccess.LOCAL, handler=time_out)
+    async with LocalHead(tmp_path, clock=clock).built() as busy:
+        busy.agent.api._routes |= add_routes(busy.agent.api.app.router, [route], time_out)
+        async with busy.serving([]):
+            assert "firewall" in (await busy.answer("GET", "/late", status=503))["reason"]
+            clock.move(3)
+            busy.usage = ThreadUsage(0.05, 2.9)
+            assert STARVATION.describe() in (await busy.answer("GET", "/late", status=503))["reason"]

@@ -178,3 +178,9 @@ def test_lines_of_the_command_name_its_user(journald: socket.socket) -> None:
 
 def test_the_command_needs_no_journal(tmp_path: Path) -> None:
     CommandJournal(str(tmp_path / "nobody")).info("Configuration applied")
+
+
+def test_a_line_can_be_edited_before_it_is_written() -> None:
+    text = logged("logging_.edit_line = lambda line: line.pop('todo')\nlog.warning('Head is down', todo='evict it')")
+    assert "Head is down" in text
+    assert "evict" not in text

@@ -13,6 +13,7 @@ import pytest
 from agent.base.jobs import JobMonitor
 from agent.base.loops import Loops
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
+from agent.services.findings import service_checks
 from agent.services.health.check_state import CheckState, ProbeResult
 from agent.services.health.checker import HealthChecker
 from agent.services.supervisor import Supervisor
@@ -319,3 +320,12 @@ async def test_a_check_with_a_bug_has_no_result(setting: Setting, before: ProbeR
     assert [row.state for row in setting.supervisor.events.services if row.name == "clusterware-one"] != ["ready"]
     setting.attempt = ProbeResult()
     await wait_for(lambda: setting.checker.health(unit).has_passed and not setting.jobs.list_failures())
+
+
+@pytest.mark.parametrize("has_timed_out", [True, False])
+async def test_the_doctor_learns_whether_a_check_has_timed_out(setting: Setting, *, has_timed_out: bool) -> None:
+    setting.attempt = ProbeResult("it fails", has_timed_out=has_timed_out)
+    setting.configure(one=CHECK)
+    await setting.failed()
+    result = await service_checks(setting.supervisor, setting.checker, setting.live)[-1].run()
+    assert [finding in result.timeouts for finding in result.findings] == [has_timed_out]
