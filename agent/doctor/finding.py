@@ -71,7 +71,7 @@ class Finding:
     subject: str
     detail: str
     todo: str | None = None
-    """The next steps as plain text. None if the level is `ok`, and for a timeout while the agent is starved."""
+    """The next steps as plain text. None if the level is `ok`. Empty for a timeout while the agent is starved."""
     id: str | None = None
     """Identifies the problem (`agent.doctor.ignored`). None if the level is `ok`."""
     ignored: bool = False

@@ -68,7 +68,7 @@ def is_timeout(finding: Finding) -> bool:
 def withhold_advice(finding: Finding) -> Finding:
     """Return a finding that says only what was observed."""
     observed = reword(finding, detail=_keep_observation(finding.description, finding.cause))
-    return replace(observed, todo=None, steps=(), command=None, action=None)
+    return replace(observed, todo="", steps=(), command=None, action=None)
 
 
 def explain_error(note_timeout: Callable[[], Starvation | None], uid: str, error: AgentError) -> AgentError:
