@@ -132,3 +132,8 @@ async def test_a_head_without_the_root_is_told_to_follow_texts_that_are_no_small
     assert await keeps_driver(setup)
     texts = (await setup.all_references.tell_texts("", fresh=False)).table.unpack()
     assert {text.is_root for text in texts if text.path.startswith("node/")} == {count > 1}
+
+
+async def test_the_pieces_of_a_singled_out_text_have_no_other_program_read():
+    texts = sources("opt/site") | {"opt/site/a.txt": "$a install tools", "opt/gcc/install-tools/fix.sh": COPY}
+    assert not await keeps_driver(make_root(texts, "cat a.txt"))

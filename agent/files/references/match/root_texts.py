@@ -67,7 +67,7 @@ class RootTexts:
         return select_words(scan, lambda word: self._is_head(word.host or ""))
 
     def restrict(self, path: str, match: Match) -> Match:
-        """Return the part of a location's match whose texts are read in full.
+        """Return the part of a match whose texts are read in full.
 
         Programs link to their own sources, and have examples such as `http://host/setup.py`.
         """
