@@ -219,7 +219,10 @@ def _log_static_file_differences(live: LiveConfig) -> None:
     if "static files" in live.mode.absent_parts:
         return
     group = system_files.store_group_id(live.config.files.root)
-    differing = system_files.find_differences(live.config, lambda path: path.read_text(encoding="utf-8"), group)
+    target = system_files.read_boot_target(live.config)
+    differing = system_files.find_differences(
+        live.config, lambda path: path.read_text("utf-8"), group, boot_target=target
+    )
     if differing:
         log.warning(
             "Static files differ from the configuration",

@@ -85,9 +85,11 @@ def _read_configuration(
     if not are_sockets_configured(config, sockets):
         units.append(system_files.SOCKET_UNIT)
     group = system_files.store_group_id(config.files.root)
-    differing = system_files.find_differences(config, lambda file: file.read_text("utf-8"), group)
+    target = system_files.read_boot_target(config)
+    differing = system_files.find_differences(config, lambda file: file.read_text("utf-8"), group, boot_target=target)
     # The list of allowed units has primary names, which are not known here. The findings of services cover it.
-    wanted, strip = system_files.render(config, group), system_files.without_allowed_units
+    wanted = system_files.render(config, group, boot_target=target)
+    strip = system_files.without_allowed_units
     files = [file for file, text in differing.items() if strip(text or "") != strip(wanted[file])]
     names = [f"{file.parent.name}/{file.name}" for file in files]
     return DoctorCheckResult([check_static_files(names), check_configuration(changed, later, units)])

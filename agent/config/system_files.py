@@ -8,6 +8,7 @@ from __future__ import annotations
 import fnmatch
 import grp
 import hashlib
+import os
 import re
 import stat
 from collections.abc import Callable, Iterable, Sequence
@@ -42,17 +43,22 @@ _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 """The characters that a unit's name can have (systemd.unit(5))."""
 
 
-def render(config: Config, store_gid: int | None = None, primaries: Sequence[str] = ()) -> dict[Path, str]:
-    """Return the text of each file.
+def render(
+    config: Config, store_gid: int | None = None, primaries: Sequence[str] = (), boot_target: Path | None = None
+) -> dict[Path, str]:
+    """Return the text of each file. Blocks.
 
     `store_gid` is the result of `store_group_id`. `primaries` are the primary names of units that the
     configuration names by an alias, because polkit gets the primary name (chronyd is chrony on Debian).
+    With `boot_target`, the result of `read_boot_target`, the disk of the boot directory is not touched.
     """
     patterns = config.services.patterns
     rule = _render_polkit_rule((*patterns, *primaries))
     return {
         POLKIT_RULE: rule,
-        SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_gid, primaries),
+        SERVICE_DROP_IN: _render_service_drop_in(
+            config, _render_polkit_rule(patterns), store_gid, primaries, boot_target
+        ),
         SOCKET_DROP_IN: _render_socket_drop_in(config),
         ETCD_DROP_IN: _render_etcd_drop_in(config),
         ETCD_COPY_DROP_IN: _render_etcd_copy_drop_in(config),
@@ -60,7 +66,11 @@ def render(config: Config, store_gid: int | None = None, primaries: Sequence[str
 
 
 def find_differences(
-    config: Config, read: Callable[[Path], str], store_gid: int | None = None, primaries: Sequence[str] = ()
+    config: Config,
+    read: Callable[[Path], str],
+    store_gid: int | None = None,
+    primaries: Sequence[str] = (),
+    boot_target: Path | None = None,
 ) -> dict[Path, str | None]:
     """Return the files that differ from `render`, each with its present text, or None if it is missing.
 
@@ -69,7 +79,7 @@ def find_differences(
     the rule.
     """
     differences: dict[Path, str | None] = {}
-    for path, text in render(config, store_gid, primaries).items():
+    for path, text in render(config, store_gid, primaries, boot_target).items():
         present: str | None
         try:
             present = read(path)
@@ -109,6 +119,13 @@ def read_ssh_key_path() -> str | None:
     """Return the path of the key that systemd hands to the agent. None if there is no drop-in. Blocks."""
     found = re.search("(?m)^LoadCredential=ssh_host_key:(.+)$", read_drop_ins()[SERVICE_UNIT] or "")
     return found[1].replace("%%", "%") if found else None
+
+
+def read_boot_target(config: Config) -> Path | None:
+    """Return where the boot directory led when the drop-in was written. Blocks, but not on that directory's disk."""
+    link = re.escape(str(config.boot_directory))
+    found = re.search(f"(?m)^# {link} leads to (.+)$", read_drop_ins()[SERVICE_UNIT] or "")
+    return Path(found[1]) if found else config.boot_directory
 
 
 def without_allowed_units(text: str) -> str:
@@ -233,12 +250,18 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
 """
 
 
-def _render_service_drop_in(config: Config, rule: str, store_gid: int | None, primaries: Sequence[str]) -> str:
-    writable = dict.fromkeys(filter(None, [config.files.root, config.boot_directory]))
+def _render_service_drop_in(
+    config: Config, rule: str, store_gid: int | None, primaries: Sequence[str], boot_target: Path | None
+) -> str:
+    if config.boot_directory and not boot_target:
+        boot_target = _resolve_links(config.boot_directory)
+    writable = dict.fromkeys(filter(None, [_resolve_links(config.files.root), boot_target]))
     if not config.state.directory.is_relative_to(StateConfig().directory):
         writable[config.state.directory] = None
     lines = [f"# {_HEADER}", f"# polkit rule: {hashlib.sha256(rule.encode()).hexdigest()}"]
     lines += [f"{_ALLOWED}{' '.join(map(full_name, (*config.services.patterns, *primaries)))}", "[Service]"]
+    if boot_target != config.boot_directory:
+        lines.append(f"# {config.boot_directory} leads to {boot_target}/")
     # With the dash, the agent starts even if the path is missing, and reports it.
     lines += [f"ReadWritePaths={quote_word(f'-{path}')}" for path in writable]
     if store_gid is not None:  # A name from Active Directory can have spaces and backslashes.
@@ -246,6 +269,13 @@ def _render_service_drop_in(config: Config, rule: str, store_gid: int | None, pr
     lines.append(f"LoadCredential=ssh_host_key:{escape_specifiers(config.auth.ssh_key)}")
     lines.append(f"LoadCredential=base.ini:{escape_specifiers(config.head.base_ini)}")
     return "\n".join(lines) + "\n"
+
+
+def _resolve_links(path: Path) -> Path:
+    """SELinux may forbid systemd to follow a link that is labelled as web content."""
+    resolved = os.path.realpath(path)
+    # The link may belong to another user, and a line break in its target would add a setting to the unit.
+    return Path(resolved) if resolved.isprintable() else path
 
 
 def _render_socket_drop_in(config: Config) -> str:

@@ -225,3 +225,12 @@ def test_the_drop_in_of_etcd_has_configured_paths() -> None:
         "ExecStart=",
         'ExecStart=/opt/etcd --config-file "/srv/my state/etcd.yaml"',
     ]
+
+
+@pytest.mark.parametrize(("target", "written"), [("disk", "disk"), ("two\nlines", "link"), ("\udcff", "link")])
+def test_systemd_gets_the_target_of_a_linked_store_if_a_unit_can_have_it(tmp_path, target, written):
+    (tmp_path / "link").symlink_to(target)
+
+    drop_in = render(Config(files=FilesConfig(root=tmp_path / "link/store")))[SERVICE_DROP_IN]
+
+    assert re.findall("ReadWritePaths=-(.*)", drop_in) == [f"{tmp_path}/{written}/store"]
