@@ -12,10 +12,11 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base import file_presence
+from agent.base import file_presence, selinux
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.mounts import require_mounted
+from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
 
@@ -44,14 +45,17 @@ class Update(Struct, frozen=True):
     """A symbolic link puts the directory into the store, or the reverse. Then, too, the agent has changed nothing."""
     closed: Sequence[Path] = ()
     """The directories on the way to the sets and their files that other users may not enter."""
+    wrong_labels: Mapping[str, Sequence[WrongLabel]] = {}
+    """Those of the active sets, by the name of the boot configuration. They hold back no set."""
 
 
 class BootDirectory:
     """Only one thread may use it. A set is written in place: no node sees it before a link leads to it."""
 
-    def __init__(self, root: Path, store: Path) -> None:
+    def __init__(self, root: Path, store: Path, enforce_file: Path = selinux.ENFORCE_FILE) -> None:
         self.root = root
         self._store = store
+        self._enforce_file = enforce_file
         self._unlinked_since: dict[str, float] = {}
         self._stamps: dict[str, tuple[int, int]] = {}
         """The size and mtime of each target when it was last known as whole. No record tells about a former file."""
@@ -115,7 +119,8 @@ class BootDirectory:
             self._note_files(listing)
         paths = {path for targets in listing.sets.values() for path in targets.values()}
         self._stamps = {path: stamp for path, stamp in self._stamps.items() if path in paths}
-        return Update(states, written, closed=self._find_closed(self._stamps))
+        wrong_labels = self._find_wrong_labels(listing, Path(store))
+        return Update(states, written, closed=self._find_closed(self._stamps), wrong_labels=wrong_labels)
 
     def _prepare(self) -> None:
         """Also fails if there is nothing to write now, so that the next change does not come as a surprise."""
@@ -196,6 +201,18 @@ class BootDirectory:
                     (self.root / SETS / set_id / name).unlink(missing_ok=True)
                 (self.root / SETS / set_id).rmdir()
                 del listing.sets[set_id]
+
+    def _find_wrong_labels(self, listing: Listing, store: Path) -> dict[str, list[WrongLabel]]:
+        if not selinux.is_enforcing(self._enforce_file):
+            return {}
+        root = self.root.resolve()
+        found = {}
+        for name, set_id in listing.links.items():
+            targets = listing.sets.get(set_id, {})
+            entries = [root / name, *(root / SETS / set_id / entry for entry in (SCRIPT, *targets))]
+            if labels := find_wrong_labels(root, entries) + find_wrong_labels(store, map(Path, targets.values())):
+                found[name] = labels
+        return found
 
     def _find_closed(self, paths: Iterable[str]) -> list[Path]:
         places = {self.root.resolve(), *map(Path, {os.path.dirname(path) for path in paths})}

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from agent.base.advice import Message, Text, command, ctl, operands, systemctl
 from agent.base.formatting import join_some
 from agent.boot.directory import SetState
 from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, RoundResult
+from agent.boot.labels import WrongLabel, relabel_command
 from agent.boot.plan import BootCause, BootProblem
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT, AGENT_USER
@@ -44,6 +45,8 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         )
         todo = Message("unless a group or an ACL gives it access, run `{}`", fix)
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
+    if update.wrong_labels:
+        findings.append(_report_labels(update.wrong_labels))
     groups: dict[tuple[BootCause, bool, bool], list[tuple[str, BootProblem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
@@ -73,6 +76,21 @@ def _report_error(error: Message, root: Path, *, is_own: bool) -> Finding:
         "check its disk with `{}`. If that has room and is writable, run `{}`", command("df", "-h", root), fix
     )
     return failed(CHECK, THIS_HEAD, error, todo, cause="boot-unwritable", items=[as_item(error)])
+
+
+def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
+    labels = sorted({label for labels in by_name.values() for label in labels})
+    items = [escape_non_utf8(str(label.path)) for label in labels]
+    detail = Message(
+        "SELinux may keep the web server from serving {}: {} has the type {}{}",
+        join_some(sorted(by_name)),
+        Path(items[0]),
+        labels[0].type,
+        f" (1 of {len(labels)} wrong labels)" if len(labels) > 1 else "",
+    )
+    fix = relabel_command(labels)
+    todo = Message("correct the labels: `{}`", fix)
+    return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 
 def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_bootable: bool) -> Finding:

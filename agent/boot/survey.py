@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 
 import msgspec
 
@@ -40,14 +40,15 @@ def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
             result.awaiting.extend([uid] if served.is_awaiting else [])
         else:
             result.in_force.append(uid)
+            result.mislabelled.extend([uid] if served.is_mislabelled else [])
     return result
 
 
-def _describe(plan: Plan, problem: BootProblem | None) -> ServedSet:
+def _describe(plan: Plan, problem: BootProblem | None, mislabelled: Container[str]) -> ServedSet:
     return (
         ServedSet(plan.version, problem.reason, problem.cause is BootCause.AWAITED)
         if problem
-        else ServedSet(plan.version)
+        else ServedSet(plan.version, is_mislabelled=plan.name in mislabelled)
     )
 
 
@@ -81,7 +82,9 @@ class SetSurvey:
             return ServedSets(url, reason="the scan of its boot directory timed out")
         if not outcome.is_usable:
             return ServedSets(url, reason="it cannot update its boot directory")
-        return ServedSets(url, {one.plan.uid: _describe(one.plan, one.problem) for one in outcome.update.states})
+        update = outcome.update
+        sets = {state.plan.uid: _describe(state.plan, state.problem, update.wrong_labels) for state in update.states}
+        return ServedSets(url, sets)
 
     async def survey(self) -> list[SetHeads]:
         """Ask all heads now. Raises Unavailable without the records."""

@@ -13,6 +13,7 @@ class ServedSet(Struct, frozen=True, omit_defaults=True):
     version: str
     reason: str | None = None
     is_awaiting: bool = False
+    is_mislabelled: bool = False
 
 
 class ServedSets(Struct, frozen=True):
@@ -23,7 +24,7 @@ class ServedSets(Struct, frozen=True):
     reason: str | None = None
 
 
-class SetHeads(Struct, frozen=True):
+class SetHeads(Struct, frozen=True, omit_defaults=True):
     """The heads that have a boot directory or did not answer, and whether the current set is in force on them."""
 
     uid: str
@@ -37,6 +38,8 @@ class SetHeads(Struct, frozen=True):
     """The other heads, each with the reason."""
     awaiting: list[str]
     """Those of them that fetch or verify its files."""
+    mislabelled: list[str] = []
+    """Those of `in_force` on which an SELinux label may keep the web server from the set."""
 
 
 SERVED_SETS = Endpoint("GET", "/head/files/boot-sets", ServedSets)

@@ -12,6 +12,7 @@ from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects import views
 from agent.ctl.commands.objects.field_arguments import make_set_command, read_edit, read_given_fields
+from agent.ctl.commands.objects.formats import describe_mislabelled
 from agent.ctl.commands.objects.lookup import get_object, list_names
 from agent.ctl.commands.objects.records import BOOTCONFIG, ReceivedObject
 from agent.ctl.commands.objects.results import ChangeOutcome, ObjectChange
@@ -147,4 +148,5 @@ def _follow_copies(arguments: Arguments, change: ObjectChange) -> Result[ObjectC
 
 
 def _to_result(change: ObjectChange) -> Result[ObjectChange]:
-    return Result(change, views.object_change, json=change.after.to_json(change.warnings), changed=change.changed)
+    warnings = [*change.warnings, *describe_mislabelled(change.rollout.boot_sets if change.rollout else ())]
+    return Result(change, views.object_change, json=change.after.to_json(warnings), changed=change.changed)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from agent.base.advice import Message, Part, Text, head, moment
+from agent.base.advice import Message, Part, Text, ctl, head, moment
 from agent.base.formatting import format_bytes
 from agent.boot.wire import SetHeads
 from agent.copies.platform_commands import help_command
@@ -42,6 +42,20 @@ def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
         Message("{} does not serve the current version of {}: {}.", head(uid, "Head "), boot_set.name, reason)
         for boot_set in sets
         for uid, reason in boot_set.behind.items()
+    ]
+
+
+def describe_mislabelled(sets: Iterable[SetHeads]) -> list[Message]:
+    """Return a warning for each head on which one of the sets has a wrong SELinux label."""
+    return [
+        Message(
+            "a wrong SELinux label may keep the web server of {} from serving {}. For the restorecon command, run: {}",
+            head(uid, "head "),
+            boot_set.name,
+            ctl("--head", uid, "doctor"),
+        )
+        for boot_set in sets
+        for uid in boot_set.mislabelled
     ]
 
 

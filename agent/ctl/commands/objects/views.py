@@ -9,6 +9,7 @@ from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
 from agent.ctl.commands.objects.formats import (
     describe_behind,
+    describe_mislabelled,
     format_in_force,
     format_size,
     format_warnings,
@@ -55,6 +56,7 @@ def object_details(details: ObjectDetails) -> Iterator[Block]:
                 yield Verbatim(label + text)
     if details.boot_set:
         yield from describe_behind([details.boot_set])
+        yield from format_warnings(describe_mislabelled([details.boot_set]))
 
 
 def _collect_fields(details: ObjectDetails) -> Fields:
@@ -136,7 +138,10 @@ def finished_rollout(rollout: Rollout) -> Iterator[Block]:
     if rollout.lacks_kernel:
         yield "It has no kernel, so nodes get nothing from a boot directory. Set one with --kernel."
     for boot_set in rollout.boot_sets:
-        if len(boot_set.in_force) == 1:
+        if boot_set.mislabelled:
+            yield f"The boot set of {boot_set.name} is active on {format_count(len(boot_set.in_force), 'head')}."
+            yield from format_warnings(describe_mislabelled([boot_set]))
+        elif len(boot_set.in_force) == 1:
             yield f"1 head now serves {boot_set.name}."
         elif boot_set.in_force:
             yield f"{len(boot_set.in_force)} heads now serve {boot_set.name}."

@@ -7,6 +7,7 @@ from msgspec import structs
 from agent.ctl.client.api import request
 from agent.ctl.commands.objects.bootconfigs import views
 from agent.ctl.commands.objects.bootconfigs.results import BootconfigRollback
+from agent.ctl.commands.objects.formats import describe_mislabelled
 from agent.ctl.commands.objects.lookup import get_object, list_names
 from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ReceivedObject, read_warnings
 from agent.ctl.commands.objects.rollout.wait import wait_for_heads
@@ -40,5 +41,6 @@ def roll_back(arguments: Arguments) -> Result[BootconfigRollback]:
 
 
 def _to_result(rollback: BootconfigRollback) -> Result[BootconfigRollback]:
-    fields = {**rollback.after.fields, "restored": rollback.restored, "warnings": list(map(str, rollback.warnings))}
+    warnings = [*rollback.warnings, *describe_mislabelled(rollback.rollout.boot_sets if rollback.rollout else ())]
+    fields = {**rollback.after.fields, "restored": rollback.restored, "warnings": list(map(str, warnings))}
     return Result(rollback, views.bootconfig_rollback, json=fields, changed=not rollback.is_dry_run)

@@ -1,0 +1,33 @@
+"""Reads the mode of SELinux and the labels of files. It uses no library, so that `cw-headctl doctor` can import it."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+ENFORCE_FILE = Path("/sys/fs/selinux/enforce")
+
+MOVED_TYPES = frozenset({"admin_home_t", "user_home_t", "user_home_dir_t", "user_tmp_t", "tmp_t"})
+"""What a file keeps when it is moved from a home directory or from /tmp."""
+FALLBACK_TYPES = frozenset({"var_t", "default_t"})
+"""What the policy gives to a path for which it has no rule, such as /srv/images or /data."""
+WRONG_TYPES = MOVED_TYPES | FALLBACK_TYPES
+"""Not meant for the files of any service. Any other type may be right in a site's policy."""
+
+
+def is_enforcing(enforce_file: Path = ENFORCE_FILE) -> bool:
+    """Return whether SELinux is known to enforce its policy. Blocks."""
+    try:
+        return enforce_file.read_bytes().strip() == b"1"
+    except OSError:
+        return False
+
+
+def read_type(path: Path) -> str | None:
+    """Return the type in the label of a file, or of a symbolic link itself. None if it is unknown. Blocks."""
+    try:
+        label = os.getxattr(path, "security.selinux", follow_symlinks=False)
+    except OSError:
+        return None
+    fields = label.rstrip(b"\0").decode(errors="replace").split(":")  # user:role:type:level
+    return fields[2] if len(fields) > 2 else None
