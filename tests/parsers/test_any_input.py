@@ -42,6 +42,7 @@ from agent.config.editor import set_key
 from agent.config.sections import REPEATED, SECTIONS, keys
 from agent.config.system_files import unit_pattern_regex
 from agent.ctl.host.host_findings import parse_units
+from agent.ctl.host.start_steps import StartStep, list_step_files
 from agent.doctor.support_data import redact_secrets
 from agent.files.platform import answers
 from agent.heartbeat import message as heartbeat
@@ -251,6 +252,10 @@ PARSERS = {
         Parser(partial(describe_unsupported, "etcd")),
         Parser(lambda text: version_problem(text, "3.5.0", text)),
         *map(Parser, (parse_units, redact_secrets, sanitize_lines, read_token_id)),
+    ),
+    "unit files": (
+        texts('ReadWritePaths="-/a b" /c\nLoadCredential=a:/b%%\nExecStart=\nExecStart=:/bin/a b'),
+        Parser(partial(list_step_files, StartStep("any", ("ReadWritePaths", "LoadCredential", "ExecStart")))),
     ),
     "headers and parameters": (
         texts(f"sha-256=:{base64.b64encode(bytes(32)).decode()}:, a=:AA==:", "bytes=1-5", "1h", "2026-01-01T00:00:00Z"),

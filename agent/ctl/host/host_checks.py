@@ -7,24 +7,37 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 
 from agent import __version__
+from agent.base import selinux
 from agent.base.advice import Command, Message, Text
 from agent.base.dev_hint import suggest_dev
 from agent.base.installation import IS_PIP
 from agent.base.mounts import find_missing_mount
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.auto_file import SSH_KEY
-from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
+from agent.config.system_files import AGENT_USER, ETCD_UNIT, SERVICE_UNIT, is_booted
 from agent.ctl.display.errors import CliError
-from agent.ctl.host import applied_config, host_findings, pip_files, pip_setup, storage_directories
+from agent.ctl.host import (
+    applied_config,
+    host_findings,
+    pip_files,
+    pip_setup,
+    selinux_advice,
+    start_steps,
+    storage_directories,
+)
 from agent.ctl.host.silent_disks import check_disks, list_unfinished
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import THIS_HEAD, Finding, failed
 
 _COMMAND_TIMEOUT = 5.0
+_ATTEMPT_TIMEOUT = 5.0
+"""Seconds to wait for the result of an automatic restart."""
+_POLL_INTERVAL = 0.2
 
 
 def run_host_checks(socket: str, config_path: str, running_version: str | None) -> list[Finding]:
@@ -72,13 +85,49 @@ def _show_units() -> dict[str, dict[str, str]]:
     )
 
 
+def _show_units_between_attempts() -> dict[str, dict[str, str]]:
+    """Call `_show_units`. In a restart loop, systemd shows an exit status only until the next attempt begins."""
+    deadline = time.monotonic() + _ATTEMPT_TIMEOUT
+    while True:
+        units = _show_units()
+        is_retrying = any(start_steps.is_starting(unit) and unit.get("NRestarts") != "0" for unit in units.values())
+        if not is_retrying or time.monotonic() >= deadline:
+            return units
+        time.sleep(_POLL_INTERVAL)
+
+
+def _examine_start(unit: dict[str, str]) -> start_steps.StartFailure | None:
+    """Return what is known about the last start of a unit, if it has failed at one of systemd's own steps."""
+    step = start_steps.find_failed_step(unit)
+    if step is None:
+        return None
+    paths = start_steps.list_step_files(step, _command_output("systemctl", "--no-pager", "cat", "--", unit["Id"]))
+    unit_files = [Path(path) for path in (unit["FragmentPath"], *unit["DropInPaths"].split())]
+    is_enforcing = selinux.is_enforcing()
+    files: dict[Path, str | None] = {}
+
+    def inspect_files() -> None:
+        for path in paths:
+            for place in (path, Path(os.path.realpath(path))):
+                files[place] = selinux.read_type(place) if is_enforcing else None
+
+    found = dict.fromkeys(paths) if any(list_unfinished([inspect_files])) else files
+    needs_module = step is start_steps.CREDENTIALS and not selinux_advice.is_module_installed()
+    advice = selinux_advice.advise_on_labels(found, needs_module=needs_module) if is_enforcing else []
+    return start_steps.StartFailure(unit["Id"], step, found, unit_files, advice)
+
+
 def _check_units(config_error: Text | None, socket: str, config: Config | None) -> list[Finding]:
-    units = _show_units()
+    units = _show_units_between_attempts()
     if not units:
         return host_findings.systemctl_unavailable()
     is_active = units.get(SERVICE_UNIT, {}).get("ActiveState") == "active"
     errors = [] if is_active else _read_journal_errors(host_findings.failed_unit(units))
-    findings = host_findings.check_service(units, config_error, errors)
+    findings = host_findings.check_service(units, config_error, errors, _examine_start(units.get(SERVICE_UNIT, {})))
+    # systemd also remembers the failure of an etcd that this head no longer needs.
+    needs_etcd = config is not None and os.path.exists(config.state.directory / "etcd.yaml")
+    if needs_etcd and (failure := _examine_start(units.get(ETCD_UNIT, {}))):
+        findings.append(host_findings.failed_etcd_start(failure))
     findings += host_findings.check_unit_files(units)
     if is_active:  # Otherwise the start of the service also starts the socket.
         findings += host_findings.check_socket(units, _socket_permissions(socket), socket)

@@ -9,8 +9,9 @@ from dataclasses import replace
 from agent.base.advice import Command, Message, Part, Text, command, ctl, systemctl
 from agent.base.mounts import MissingMount
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
+from agent.ctl.host.start_steps import StartFailure, describe_failure, recommend_remedy
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration, unusable_ssh_key
-from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, warning
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, reword, warning
 
 UNITS = (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT, "polkit.service", "etcd.service")
 PROPERTIES = (
@@ -20,6 +21,10 @@ PROPERTIES = (
     "SubState",
     "Result",
     "ExecMainStatus",
+    "ExecCondition",
+    "ExecStartPre",
+    "FragmentPath",
+    "DropInPaths",
     "NRestarts",
     "UnitFileState",
     "NeedDaemonReload",
@@ -38,7 +43,9 @@ def parse_units(output: str) -> dict[str, dict[str, str]]:
     """Parse the output of `systemctl show` for several units."""
     units = {}
     for block in output.strip().split("\n\n"):
-        properties = dict(line.split("=", 1) for line in block.split("\n") if "=" in line)
+        properties: dict[str, str] = {}
+        for name, value in (line.split("=", 1) for line in block.split("\n") if "=" in line):
+            properties[name] = properties.get(name, "") + value  # Each command of a setting has its own line.
         if "Id" in properties:
             units[properties["Id"]] = properties
     return units
@@ -72,7 +79,9 @@ def _cannot_listen(units: UnitProperties) -> bool:
     return (socket.get("ActiveState"), socket.get("Result")) == ("failed", "resources")
 
 
-def check_service(units: UnitProperties, config_error: Text | None, errors: Sequence[str]) -> list[Finding]:
+def check_service(
+    units: UnitProperties, config_error: Text | None, errors: Sequence[str], failure: StartFailure | None = None
+) -> list[Finding]:
     """Check whether the agent runs. `errors` are the last errors in its journal."""
     unit = units.get(SERVICE_UNIT, {})
     if finding := _check_loaded(unit):
@@ -85,7 +94,16 @@ def check_service(units: UnitProperties, config_error: Text | None, errors: Sequ
     last_error = f"; its last error: {errors[-1]}" if errors else ""
     if _cannot_listen(units):
         return [_explain_closed_socket(last_error)]
-    return [_explain_inactive(unit, config_error, last_error)]
+    finding = _explain_inactive(unit, config_error, last_error)
+    if failure:
+        detail = Message.of(describe_failure(failure), last_error)
+        finding = reword(replace(finding, command=None), detail=detail, todo=recommend_remedy(failure))
+    return [finding]
+
+
+def failed_etcd_start(failure: StartFailure) -> Finding:
+    """Return the finding for an etcd that systemd could not run."""
+    return failed("etcd", ETCD_UNIT, describe_failure(failure), recommend_remedy(failure), cause="etcd-not-started")
 
 
 def _check_loaded(unit: Mapping[str, str]) -> Finding | None:

@@ -1,0 +1,50 @@
+"""What to do if SELinux may have kept systemd from a file of the agent's units."""
+
+from __future__ import annotations
+
+import glob
+from collections.abc import Mapping
+from pathlib import Path
+
+from agent.base.advice import Command, Message, command
+from agent.base.installation import DATA, IS_PIP, PACKAGE
+from agent.base.names import AGENT_UNIT
+from agent.base.selinux import WRONG_TYPES
+
+_MODULE = "clusterware_head_agent"
+_COMPILED = Path(f"/usr/share/selinux/packages/{_MODULE}.pp")
+"""Only the rpm has it."""
+_MODULE_TYPES = frozenset(
+    {"sshd_key_t", "httpd_sys_content_t", "httpd_sys_ra_content_t", "httpd_sys_rw_content_t", "httpd_sys_script_exec_t"}
+)
+"""The types that the module lets systemd read."""
+
+
+def is_module_installed() -> bool:
+    """Return whether the policy is known to have the agent's module. Only root can see that."""
+    return bool(glob.glob(f"/var/lib/selinux/*/active/modules/[0-9]*/{_MODULE}"))
+
+
+def advise_on_labels(files: Mapping[Path, str | None], *, needs_module: bool) -> list[Message]:
+    """Return the next steps for files with these types. A label that the platform may have chosen stays."""
+    denials = command("ausearch", "-m", "avc", "-ts", "recent", root=True)
+    steps = [Message("SELinux is enforcing. To see whether it has denied systemd access, run `{}`", denials)]
+    if wrong := [path for path, file_type in files.items() if file_type in WRONG_TYPES]:
+        restore = command("restorecon", "-v", *wrong, root=True)
+        steps.append(Message("A file that was moved keeps its old label. To reset it, run `{}`", restore))
+    if needs_module and not _MODULE_TYPES.isdisjoint(files.values()):
+        steps.append(_advise_on_module())
+    return [*steps, Message("If a denial remains, allow that access in a local policy module")]
+
+
+def _advise_on_module() -> Message:
+    if _COMPILED.exists():
+        return Message("Load the agent's policy module: `{}`", command("semodule", "-i", _COMPILED, root=True))
+    return Message("Install the package checkpolicy, and load the agent's policy module: `{}`", _build_command())
+
+
+def _build_command() -> Command:
+    directory = DATA if IS_PIP else PACKAGE.parents[2] / "share" / AGENT_UNIT
+    output = f"/run/{_MODULE}.cil"
+    build = command("checkmodule", "-M", "-m", "-C", "-o", output, directory / f"{_MODULE}.te", root=True)
+    return build.then(command("semodule", "-i", output))

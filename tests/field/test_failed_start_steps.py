@@ -1,0 +1,72 @@
+"""systemd fails before it runs a program of ours. `doctor` named no file, and recommended another start."""
+
+import json
+
+import pytest
+
+from agent.base.names import ETCD_UNIT, SERVICE_UNIT
+from tests.support.heads.head import CONFIG, wait_for
+
+pytestmark = pytest.mark.release
+
+BASE_INI = "/opt/scyld/clusterware/conf/base.ini"
+DROP_IN = f"/etc/systemd/system/{SERVICE_UNIT}.d/site.conf"
+
+
+@pytest.fixture(scope="module")
+def head(heads):
+    head = heads.boot("steps")
+    head.start_agent()
+    yield head
+    heads.shut_down(head)
+
+
+def find_problem(head, command, unit):
+    findings = json.loads(head.run("cw-headctl", command, "--json", check=False, timeout=180).stdout)["findings"]
+    return next((found for found in findings if found["subject"] == unit and found["level"] != "ok"), None)
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "step", "named"),
+    [
+        (BASE_INI, "[app:main]\n" + "#" * 2**21, "CREDENTIALS", BASE_INI),
+        (DROP_IN, "[Service]\nReadWritePaths=/srv/gone\n", "NAMESPACE", "/srv/gone"),
+        (DROP_IN, "[Service]\nSupplementaryGroups=gone\n", "GROUP", DROP_IN),
+        (DROP_IN, "[Service]\nEnvironmentFile=/etc/gone\n", "spawn", "/etc/gone"),
+    ],
+    ids=["credential", "mount", "group", "environment"],
+)
+def test_setup_names_the_step_and_its_files(head, path, text, step, named):
+    head.stop_agent()
+    file = head.write(path, text)
+
+    finding = find_problem(head, "setup", SERVICE_UNIT)
+    file.unlink()
+
+    assert f"step {step} failed" in finding["detail"]
+    assert named in finding["detail"].partition("its last error")[0]
+    assert "SELinux" not in finding["todo"]
+    assert "all well" in head.run(*[step["command"] for step in finding["steps"] if step["command"]][-1]).stdout
+
+
+def test_the_store_and_the_boot_directory_are_symbolic_links(head):
+    head.run("sh", "-c", "mkdir -p /srv/disk/files /srv/disk/sets && ln -s disk/files disk/sets /srv")
+    head.write(CONFIG, "[files]\nroot = /srv/files\n[boot]\ndirectory = /srv/sets\n")
+
+    assert "all well" in head.run("cw-headctl", "setup").stdout
+    assert {"-/srv/disk/files", "-/srv/disk/sets"} <= set(head.show(SERVICE_UNIT, "ReadWritePaths").split())
+    assert "static files" not in head.run("cw-headctl", "status").stdout
+
+
+def test_doctor_names_the_step_at_which_etcd_fails(head):
+    head.run("cw-headctl", "token", "--join", timeout=180)
+    file = head.write(f"/etc/systemd/system/{ETCD_UNIT}.d/site.conf", "[Service]\nReadWritePaths=/srv/gone\n")
+    head.systemctl("daemon-reload")
+    head.systemctl("restart", ETCD_UNIT, check=False)
+
+    finding = wait_for(lambda: find_problem(head, "doctor", ETCD_UNIT), "a finding about etcd")
+
+    assert "step NAMESPACE failed, which depends on /srv/gone" in finding["detail"]
+    file.unlink()
+    head.run("cw-headctl", "setup", timeout=180)
+    wait_for(lambda: head.show(ETCD_UNIT, "ActiveState") == "active", "a running etcd")
