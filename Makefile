@@ -26,11 +26,11 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 ifeq ($(shell id -u),0)
 # Only root on Debian gets the missing packages and programs. Elsewhere, the tests that need them are left out.
 installs := $(shell grep -sx ID=debian /etc/os-release)
-else ifneq ($(filter test-release test-rare test-against-release record-release record-daemons,$(MAKECMDGOALS)),)
+else ifneq ($(filter test-release test-rare test-vm test-against-release record-release record-daemons,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-against-release mutate snapshots record-answers record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare test-vm test-against-release mutate snapshots record-answers record-release record-daemons coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers (FULL=1: uncut)'
@@ -38,6 +38,7 @@ help:
 	@echo 'make test          the linters and the quick tests        (TESTS="tests/files -k name": only these tests)'
 	@echo 'make test-release  the slow tests: clusters, packages, upgrades, a browser (ETCD=/path: with that etcd)'
 	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
+	@echo 'make test-vm       one head in QEMU, with SELinux enforcing and firewalld (POLICY=/path: with that policy)'
 	@echo 'make test-against-release COMMIT=...  the black-box tests of that release, against these programs (TESTS=)'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
 	@echo 'make snapshots     rewrite the snapshots of the output of cw-headctl'
@@ -157,6 +158,10 @@ build/debian-12 build/debian-13: tests/setup/fetch-debian packaging/deb/control.
 	$(say) 'Fetching a minimal Debian $(@F:debian-%=%)'
 	@tests/setup/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
 
+build/vm-debian: tests/setup/fetch-vm | release-packages
+	$(say) 'Fetching a Debian 12 with a kernel, SELinux and firewalld'
+	@tests/setup/fetch-vm $@
+
 build/debian-13-libraries: packaging/locks/dev.lock packaging/scripts/wheels | .venv/installed
 	$(say) "Fetching the tests' libraries for Python 3.13"
 	@rm -rf $@ $@.new
@@ -219,6 +224,13 @@ test-release: setup
 # CI leaves these out, to stay well within its time limit.
 test-rare: setup .venv/release build/debian-13
 	@$(pytest) $(parallel) -m rare
+
+# A step of a release, and not of CI: the machine is emulated, and needs a core for itself.
+test-vm: quick-setup build/vm-debian man
+	$(say) 'Building the disk of the virtual machine'
+	@tests/vm/build build/vm-debian build/vm '$(POLICY)'
+	$(say) 'A head with its own kernel, SELinux and firewalld'
+	@$(pytest) tests/vm/test_confined_head.py $(TESTS)
 
 test-patient test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
 test-patient test-against-release: build/api-tools/installed build/ansible/installed

@@ -1,0 +1,168 @@
+"""One head with its own kernel, SELinux enforcing and firewalld. Each test continues where the last one ended."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from agent.base.names import ETCD_UNIT, SERVICE_UNIT
+from tests.journey.page import Page
+from tests.support.documents import ROOT
+from tests.vm.machine import Machine, boot
+
+pytestmark = pytest.mark.timeout(3600)
+
+BASE_INI = "/opt/scyld/clusterware/conf/base.ini"
+CLUSTER = "198.51.100"
+OUTSIDE = "203.0.113"
+NODES = "10.54.0"
+INTERFACES = {NODES: "eth1", CLUSTER: "eth2", OUTSIDE: "eth3"}
+"""Each network is a namespace inside the machine. The head is its host 1, and the client its host 2."""
+PROBE = """
+import errno, socket, sys
+for port in sys.argv[2:]:
+    number, protocol = port.split("/")
+    client = socket.socket(type=socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
+    client.settimeout(60)
+    try:
+        client.connect((sys.argv[1], int(number)))
+        if protocol == "udp":
+            client.send(b"x")
+            client.recv(1)
+    except OSError as err:
+        if err.errno == errno.EHOSTUNREACH:
+            continue
+        assert err.errno == errno.ECONNREFUSED, err
+    print(port)
+"""
+"""Prints the ports that firewalld does not reject. No server needs to listen."""
+
+
+@pytest.fixture(scope="module")
+def head() -> Iterator[Machine]:
+    with boot(ROOT / "build/vm") as machine:
+        yield machine
+
+
+def read_problems(head: Machine) -> dict[str, Any]:
+    """Return the findings of `doctor` by their causes."""
+    findings = json.loads(head.run("cw-headctl doctor --json 2> /dev/null", check=False))["findings"]
+    return {finding["cause"]: finding for finding in findings if finding["level"] != "ok"}
+
+
+def download_image(head: Machine) -> str:
+    return head.run("curl -s -o /dev/null -w '%{http_code}' localhost/boot/node/image")
+
+
+def read_process_file(head: Machine, unit: str, name: str) -> str:
+    return head.run(f"tr -d '\\0' < /proc/$(systemctl show -P MainPID {unit})/{name}")
+
+
+def find_open_ports(head: Machine) -> dict[str, str]:
+    ports = "52390/tcp 52391/tcp 52392/tcp 80/tcp 67/udp 69/udp"
+    return {net: head.run(f"ip netns exec {net} python3 -S -c '{PROBE}' {net}.1 {ports} | xargs") for net in INTERFACES}
+
+
+def open_firewall(head: Machine, page: str) -> None:
+    lines = [command.text for command in Page(page).commands if command.text.startswith("firewall-cmd")]
+    head.run("\n".join(lines).replace("10.1.0.0/16", f"{CLUSTER}.0/24"))
+
+
+def test_setup_starts_the_agent_with_a_linked_store(head: Machine) -> None:
+    assert head.run("getenforce") == "Enforcing"
+    head.run("mkdir '/srv/big disk' && ln -s 'big disk' /srv/images")
+    head.run("chcon -h -t httpd_sys_content_t /srv/images")
+
+    head.run("cw-headctl setup --store /srv/images --boot /srv/boot --services nginx")
+
+    assert ":init_t:" not in read_process_file(head, SERVICE_UNIT, "attr/current")
+    assert head.run("restorecon -nvR /etc/{systemd,polkit-1} /{etc,var/lib}/clusterware-head-agent") == ""
+
+
+def test_the_agent_controls_a_confined_service(head: Machine) -> None:
+    include = "include /usr/share/clusterware-head-agent/examples/nginx-boot.conf;"
+    head.run(f"sed -i '/server_name _;/a {include}' /etc/nginx/sites-available/default")
+
+    head.run("cw-headctl services restart nginx")
+    assert ":httpd_t:" in read_process_file(head, "nginx", "attr/current")
+    for verb in ("disable", "enable"):
+        head.run(f"cw-headctl services {verb} nginx")
+        assert head.run("systemctl is-enabled nginx", check=False) == f"{verb}d"
+
+
+def test_the_advice_labels_a_new_store_and_boot_directory(head: Machine) -> None:
+    head.run("head -c 64K /dev/urandom > image && cw-headctl images add node ./image")
+    head.run("head -c 64K /boot/vmlinuz-* > kernel")
+    assert "SELinux" in head.run("cw-headctl bootconfigs add node --image node --kernel ./kernel --wait")
+    assert download_image(head) == "403"
+
+    head.run(read_problems(head)["boot-label"]["command"])
+
+    assert download_image(head) == "200"
+
+
+def test_the_advice_labels_an_image_that_was_moved_into_the_store(head: Machine) -> None:
+    head.run("head -c 64K /dev/urandom > moved && mv moved /srv/images/")
+    changed = json.loads(head.run("cw-headctl images set node --content /srv/images/moved --wait --json"))
+    assert "SELinux" in changed["warnings"][-1]
+    assert download_image(head) == "403"
+
+    head.run(read_problems(head)["boot-label"]["command"])
+
+    assert download_image(head) == "200"
+    assert "1 head now serves node." in head.run("cw-headctl bootconfigs set node --wait")
+
+
+def test_the_manual_opens_each_port_only_to_its_network(head: Machine) -> None:
+    head.run("sysctl net.ipv4.icmp_ratemask=0")  # Otherwise the kernel sends only the first rejections.
+    for net, interface in INTERFACES.items():
+        head.run(f"""
+            ip netns add {net}
+            ip link add {interface} up type veth peer name client netns {net}
+            ip address add {net}.1/24 dev {interface}
+            ip -n {net} address add {net}.2/24 dev client
+            ip -n {net} link set client up""")
+    assert find_open_ports(head) == {CLUSTER: "", NODES: "", OUTSIDE: ""}
+
+    open_firewall(head, "how-to/cluster.md")
+    open_firewall(head, "how-to/boot-a-node.md")
+
+    # The manual opens DHCP to all, because a node has no address yet.
+    assert find_open_ports(head) == {
+        CLUSTER: "52390/tcp 52392/tcp 67/udp",
+        NODES: "80/tcp 67/udp 69/udp",
+        OUTSIDE: "67/udp",
+    }
+
+
+def test_the_kernel_applies_the_priorities_and_limits(head: Machine) -> None:
+    head.run("cw-headctl token --join > /dev/null")
+
+    for unit, io_weight in ((SERVICE_UNIT, 100), (ETCD_UNIT, 900)):
+        assert head.run(f"cat /sys/fs/cgroup/system.slice/{unit}/{{cpu,io}}.weight") == f"900\ndefault {io_weight}"
+        assert read_process_file(head, unit, "oom_score_adj") == "-500"
+    limits = head.run(f"cat /sys/fs/cgroup/system.slice/{SERVICE_UNIT}/{{memory.max,pids.max,pids.events}}")
+    assert limits.splitlines() == [str(1536 * 2**20), "256", "max 0"]
+
+
+def test_the_advice_starts_an_agent_whose_base_ini_was_moved_into_place(head: Machine) -> None:
+    head.run("echo '[app:main]' > base.ini && chcon -t user_home_t base.ini")
+    head.run(f"mkdir -p $(dirname {BASE_INI}) && mv base.ini {BASE_INI}")
+    head.run(f"! systemctl restart {SERVICE_UNIT}")
+
+    finding = read_problems(head)["agent-not-ready"]
+
+    assert f"{BASE_INI} (user_home_t)" in finding["detail"]
+    for step in finding["steps"]:
+        head.run(step["line"])
+    head.run(f"systemctl is-active {SERVICE_UNIT}")
+
+
+def test_the_agent_starts_with_a_base_ini_that_is_web_content(head: Machine) -> None:
+    """Debian's policy allows this without the agent's module too."""
+    head.run("chcon -R -t httpd_sys_rw_content_t /opt/scyld")
+
+    head.run(f"systemctl restart {SERVICE_UNIT}")
