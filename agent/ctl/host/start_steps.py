@@ -36,7 +36,9 @@ class StartFailure(NamedTuple):
 
 _DIRECTORY = "must be a directory on a writable disk, and not a symbolic link"
 _MOUNTS = ("ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths", "InaccessiblePaths", "StateDirectory")
-CREDENTIALS = StartStep("CREDENTIALS", ("LoadCredential",), "that exists must be a readable file below 1 MiB")
+CREDENTIALS = StartStep(
+    "CREDENTIALS", ("LoadCredential",), "must be a readable file below 1 MiB, but base.ini may be absent"
+)
 _GROUP = StartStep("GROUP")
 _USER = StartStep("USER")
 _SPAWN = StartStep("spawn", ("EnvironmentFile",), "must be a file that root can read")
