@@ -11,7 +11,6 @@ from agent.feature import Feature, Runtime
 from agent.files.references.service import References
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.peer_certificate import PeerCertificate
-from agent.tokens.jwt import JwtVerifier
 from agent.web import metrics_routes
 from agent.web.application import ApiApplication, ClusterAccess
 from agent.web.authorization import Authorizer
@@ -20,6 +19,7 @@ from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.metrics import request_metrics
 from agent.web.openapi import with_document
+from agent.web.token_claims import VerifyToken
 
 
 def build_api(
@@ -28,6 +28,7 @@ def build_api(
     registry: HeadRegistry,
     references: References,
     cluster: ClusterAccess,
+    verify_token: VerifyToken,
     on_stop: Callable[[], None],
 ) -> ApiApplication:
     """Add GET /metrics, GET /openapi.json, and the names of earlier releases. `on_stop` runs when the server stops."""
@@ -39,6 +40,6 @@ def build_api(
         *(route for feature in features for route in feature.routes),
         *metrics_routes.routes([*metrics, partial(request_metrics, http_metrics, limits, streams)]),
     ]
-    authorizer = Authorizer(live, members, JwtVerifier().verify, PeerCertificate.from_der, own_addresses, runtime.clock)
+    authorizer = Authorizer(live, members, verify_token, PeerCertificate.from_der, own_addresses, runtime.clock)
     served = with_document(with_old_names(routes, references, members))
     return ApiApplication(served, authorizer, live, cluster, http_metrics, limits, streams, on_stop)

@@ -272,6 +272,9 @@ class Worded(str):
         return self
 
 
-def new_token_command(*permissions: str) -> Command:
-    """Return the command that prints a token with these permissions, or else with that to list the heads."""
-    return ctl("token", "--lifespan", "1h", "--permissions", ",".join(sorted(permissions)) or "HeadsRead", root=True)
+def new_token_command(*permissions: str, lifespan: str = "DURATION", subject: str = "root") -> Command:
+    """Return the command that prints a token. By default it lists the heads, and the reader chooses its lifespan."""
+    options = ["--lifespan", lifespan, "--permissions", ",".join(sorted(permissions)) or "HeadsRead"]
+    if subject != "root":
+        options += ["--subject", subject]
+    return ctl("token", *options, root=True)

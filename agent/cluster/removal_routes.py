@@ -22,9 +22,11 @@ from agent.heads.wire import (
     RecordSource,
     StopCheck,
 )
+from agent.tokens.wire import tokens_meta
 from agent.web.plans import plan_meta
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
+from agent.web.token_claims import ADMIN_PERMISSION
 
 
 @Route(EVICT_DOWN, RouteAccess.TOKEN, "HeadsWrite", flags=("dry_run", "force"), extra_fields={"kept": list[KeptHead]})
@@ -59,6 +61,7 @@ async def _evict(
         raise Forbidden("?force=1 needs root on this head's Unix socket. Use sudo", code="root-only")
     down = [head.uid for head in heads.list_down()]
     sole_files = await try_find_sole_files(find, [uid for uid in down if plan is None or uid in plan])
+    tokens = await heads.list_tokens([heads.self_uid, *down])
     try:
         removed, kept = await heads.remove_down(plan, dry_run=dry_run)
         alone = False
@@ -75,6 +78,8 @@ async def _evict(
     request.record_outcome(changed=bool(removed) and not dry_run, kept=len(skipped))
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **cluster_view_meta(heads.cluster_view())}
     meta |= sole_files_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
+    # A head that continues alone begins a new cluster, in which no token is valid.
+    meta |= tokens_meta({token_id: token for token_id, token in tokens.items() if alone or token.issuer in uids})
     return Result(removed, extra_fields={"kept": kept}, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
@@ -83,7 +88,8 @@ async def delete_head(request: RequestContext, heads: HeadService, find: FindSol
     """Remove another head from the cluster, whether it is up or down."""
     uid, expect = heads.resolve_uid(request.path_param("uid")), request.if_match
     sole_files = await try_find_sole_files(find, [uid])
-    return Result((await heads.remove(uid, expect)).uid, meta=sole_files_meta(sole_files) or None)
+    meta = sole_files_meta(sole_files) | tokens_meta(await heads.list_tokens([uid]))
+    return Result((await heads.remove(uid, expect)).uid, meta=meta or None)
 
 
 @Route(CHECK_STOP, RouteAccess.TOKEN, "HeadsRead")
@@ -98,8 +104,16 @@ async def check_stop(request: RequestContext, heads: HeadService, find: FindSole
 async def list_sole_files(
     request: RequestContext, heads: HeadService, find: FindSoleFiles
 ) -> Result[dict[str, SoleFiles]]:
-    """List the referenced files that only this head has."""
-    return Result(dict(await try_find_sole_files(find, [(await heads.get(request.path_param("uid"))).uid])))
+    """List the referenced files that only this head has.
+
+    A caller who may remove the head also gets the tokens that would end with it.
+    """
+    uid = (await heads.get(request.path_param("uid"))).uid
+    claims = request.caller.claims
+    tokens = {}
+    if request.caller.local or (claims and ADMIN_PERMISSION in claims.permissions):
+        tokens = await heads.list_tokens([uid])
+    return Result(dict(await try_find_sole_files(find, [uid])), meta=tokens_meta(tokens) or None)
 
 
 def routes(heads: HeadService, membership: MembershipManager, find_sole_files: FindSoleFiles) -> list[Route]:

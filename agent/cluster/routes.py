@@ -40,6 +40,7 @@ from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
 from agent.records.wire import Backup
 from agent.tls.identity import HeadIdentity
+from agent.tokens.wire import tokens_meta
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
@@ -132,7 +133,8 @@ async def leave(
 ) -> Result[LeaveResult]:
     """Leave the cluster. This head continues alone with a copy of the records."""
     sole_files = await try_find_sole_files(find, [heads.self_uid])
-    return Result(await membership.leave(), meta=sole_files_meta(sole_files) or None)
+    meta = sole_files_meta(sole_files) | tokens_meta(await heads.list_tokens([heads.self_uid]))
+    return Result(await membership.leave(), meta=meta or None)
 
 
 @Route(FORM_CLUSTER, RouteAccess.ROOT)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 from typing_extensions import override
 
 from agent.base import basic_endpoints
@@ -13,6 +13,7 @@ from agent.base.progress import Progress
 from agent.heads.sole_files import SoleFilesMeta
 from agent.heads.wire import RecordSource
 from agent.records.wire import Backup
+from agent.tokens.wire import TokenRecord
 
 
 class AgentSummary(Struct, frozen=True):
@@ -82,6 +83,10 @@ class RecoveryPlan(RecordSource, frozen=True, kw_only=True):
 
     images: int
     copy_age: float
+    bootconfigs: int | None = None
+    repos: int | None = None
+    tokens: dict[str, TokenRecord] = field(default_factory=dict)
+    """The valid tokens, by id. A recovery ends them all."""
 
 
 class RecoveryResult(RecordSource, frozen=True, kw_only=True):

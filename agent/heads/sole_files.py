@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, NotRequired, TypedDict
+from typing import Any, NotRequired
 
 from msgspec import Struct
 
 from agent.base.errors import Unavailable
+from agent.tokens.wire import EndingTokensMeta
 
 MAX_SOLE_FILES = 1000
 """Names in each list of an answer."""
@@ -32,7 +33,7 @@ class SoleFiles(Struct, frozen=True):
     is_complete: bool = True
 
 
-class SoleFilesMeta(TypedDict):
+class SoleFilesMeta(EndingTokensMeta):
     """The files that only the heads that go have, by uid. A head that surely has none is left out."""
 
     sole_files: NotRequired[dict[str, SoleFiles]]

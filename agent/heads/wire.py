@@ -12,6 +12,7 @@ from agent.base.endpoint import Endpoint
 from agent.base.wire import Changed, OpenEnum, steps_of
 from agent.heads.sole_files import SoleFiles, SoleFilesMeta
 from agent.peers.head_status import HeadState, QuorumState
+from agent.tokens.wire import EndingTokensMeta
 
 
 class HeadSummary(Struct, frozen=True):
@@ -142,7 +143,7 @@ EVICT_DOWN = Endpoint("DELETE", "/heads/down", list[DownHead], meta=EvictionMeta
 EVICT_PLANNED = Endpoint("POST", "/heads/evict", list[DownHead], body=EvictionRequest, meta=EvictionMeta)
 EVICT_HEAD = Endpoint("DELETE", "/head/{uid}", str, meta=SoleFilesMeta)
 CHECK_STOP = Endpoint("GET", "/head/{uid}/ok-to-stop", StopCheck)
-LIST_SOLE_FILES = Endpoint("GET", "/head/{uid}/sole-files", dict[str, SoleFiles])
+LIST_SOLE_FILES = Endpoint("GET", "/head/{uid}/sole-files", dict[str, SoleFiles], meta=EndingTokensMeta)
 LIST_HEADS = basic_endpoints.LIST_HEADS.typed(dict[str, HeadSummary], meta=HeadsMeta)
 FOLLOW_HEADS = Endpoint("GET", "/heads/events")
 DESCRIBE_FIELDS = Endpoint("GET", "/heads/meta", dict[str, dict[str, Any]])

@@ -200,7 +200,9 @@ EVENTS = {
     "Token issued": Event(
         "d61ec588fa445285991f531458a2afea", "{token_id} for {subject}, with {permissions:all}, until {expires}"
     ),
-    "Token revoked": Event("3f2a52662728541b8f5f73d13e474aa0", "{token_id}< of {subject}>"),
+    "Token revoked": Event(
+        "3f2a52662728541b8f5f73d13e474aa0", "{token_id}< of {subject}><, with the membership of its issuer {head_uid}>"
+    ),
     "Trash deleted early: the disk is fuller than files.trash_watermark": Event(
         "202cc40e791e54c7926641e75457bc65", "{files:#file}, {bytes:bytes}"
     ),

@@ -9,19 +9,29 @@ from agent.config.auto_file import SSH_KEY
 from agent.feature import Feature, Runtime
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
+from agent.tokens.expiry import ExpiryWatch
 from agent.tokens.findings import token_checks
-from agent.tokens.jwt import JwtMaker
+from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.routes import routes
 from agent.tokens.store import TokenStore
+from agent.web.token_claims import VerifyToken
+
+
+class Tokens(Feature, frozen=True, kw_only=True):
+    """`verify` checks the token of a request."""
+
+    verify: VerifyToken
 
 
 def build_tokens(
     runtime: Runtime, store: RecordStore, registry: HeadRegistry, ssh_key_path: Path, unlisted_end: datetime | None
-) -> Feature:
+) -> Tokens:
     """Until `unlisted_end`, tokens of an earlier version may be valid."""
     key_origin = runtime.live.config.cite(SSH_KEY)
     maker = JwtMaker(runtime.disks, ssh_key_path, lambda: registry.members, runtime.clock, key_origin)
-    return Feature(
+    expiry = ExpiryWatch(JwtVerifier().verify)
+    return Tokens(
+        verify=expiry.verify,
         routes=routes(maker, TokenStore(store, registry, runtime.clock, unlisted_end)),
-        checks=token_checks(runtime.disks, runtime.live),
+        checks=token_checks(runtime.disks, runtime.live, expiry, lambda: registry.members, runtime.clock),
     )

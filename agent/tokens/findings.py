@@ -1,12 +1,14 @@
-"""The finding about the SSH key that signs this head's tokens."""
+"""The findings about tokens, and about the SSH key that signs them."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from functools import partial
 
 from agent.base.advice import Message, systemctl
 from agent.base.disks import Disks
+from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.installation import DOCUMENTS
 from agent.config import Config, LiveConfig
@@ -15,12 +17,28 @@ from agent.config.system_files import AGENT_UNIT
 from agent.doctor.configuration_findings import unusable_ssh_key
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, warning
+from agent.tls.cluster_members import ClusterMembers
+from agent.tokens.expiry import ExpiryWatch
 from agent.tokens.ssh_keys import has_ssh_key_changed
 
 
-def token_checks(disks: Disks, live: LiveConfig) -> list[DoctorCheck]:
-    """Return the doctor's check of the SSH key."""
-    return [DoctorCheck("SSH key", partial(_examine_key, disks, live))]
+def token_checks(
+    disks: Disks, live: LiveConfig, expiry: ExpiryWatch, members: Callable[[], ClusterMembers], clock: Clock
+) -> list[DoctorCheck]:
+    """Return the doctor's checks of the SSH key and of the tokens in use."""
+    return [
+        DoctorCheck("SSH key", partial(_examine_key, disks, live)),
+        DoctorCheck("token", partial(_examine_expiry, expiry, members, clock)),
+    ]
+
+
+async def _examine_expiry(
+    expiry: ExpiryWatch, members: Callable[[], ClusterMembers], clock: Clock
+) -> DoctorCheckResult:
+    try:
+        return DoctorCheckResult(expiry.check(members(), clock.now()))
+    except Unavailable:  # No token is accepted then, and the database has its own finding.
+        return DoctorCheckResult([], is_complete=False)
 
 
 async def _examine_key(disks: Disks, live: LiveConfig) -> DoctorCheckResult:

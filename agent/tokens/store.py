@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from datetime import datetime
 
 import msgspec
+import structlog
 
 from agent.base.advice import Message, ctl
 from agent.base.environment import Clock
@@ -17,7 +19,9 @@ from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 from agent.tokens.token_id import TOKEN_ID
 from agent.tokens.wire import TokenRecord
-from agent.web.token_claims import Claims
+from agent.web.token_claims import JOIN_PERMISSION, Claims
+
+log = structlog.get_logger()
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""
@@ -71,6 +75,18 @@ class TokenStore:
         tokens = {record.uid: msgspec.convert(record.body, TokenRecord) for record in records}
         return {token_id: token for token_id, token in tokens.items() if token.expires >= now}
 
+    async def list_valid(self, issuers: Collection[str]) -> dict[str, TokenRecord]:
+        """Return the usable tokens of these heads, by id. It never fails, so that it keeps no head from going."""
+        try:
+            tokens = await self.all()
+        except (Unavailable, msgspec.ValidationError):
+            return {}
+        return {
+            token_id: token
+            for token_id, token in tokens.items()
+            if token.issuer in issuers and not token.revoked and not _is_spent(token)
+        }
+
     async def revoke_issued_by(self, uid: str) -> None:
         """Revoke the tokens of a head. Otherwise they would be valid again if a removed head joined again."""
 
@@ -112,6 +128,16 @@ class TokenStore:
         revoked = await retry_on_stale_revision(attempt)
         await self._registry.load()
         return revoked
+
+
+def log_ended(tokens: Mapping[str, TokenRecord]) -> None:
+    """Log each token that has ended with the membership of its issuer."""
+    for token_id, token in tokens.items():
+        log.info("Token revoked", token_id=token_id, subject=token.subject, head_uid=token.issuer, audit=1)
+
+
+def _is_spent(token: TokenRecord) -> bool:
+    return token.head is not None and token.permissions == (JOIN_PERMISSION,)
 
 
 def _build_revocation(record: Record) -> Put:

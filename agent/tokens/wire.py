@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypedDict
+from typing import Annotated, Any, TypedDict
 
 from msgspec import Meta, Struct
 
@@ -44,6 +44,17 @@ class TokenRecord(Struct, frozen=True, omit_defaults=True):
     revoked: bool = False
     head: str | None = None
     """The head that joined with it."""
+
+
+class EndingTokensMeta(TypedDict, total=False):
+    """The valid tokens that end with the heads that go, by id."""
+
+    tokens: dict[str, TokenRecord]
+
+
+def tokens_meta(tokens: dict[str, TokenRecord]) -> dict[str, Any]:
+    """Return the `EndingTokensMeta`."""
+    return {"tokens": tokens} if tokens else {}
 
 
 MAKE_TOKEN = Endpoint("POST", "/head/token", Token, body=TokenRequest)

@@ -200,7 +200,7 @@ def _bearer_token(values: Sequence[str], route: Route) -> str:
         raise Unauthorized(
             Message(
                 "this route needs a token. Run {}, and send: Authorization: Bearer <token>",
-                new_token_command(*permissions),
+                new_token_command(*permissions, lifespan="1h"),
             )
         )
     scheme, _, token = values[0].partition(" ")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.base.advice import Message, Text, ctl, new_token_command
+from agent.base.advice import Command, Message, Text, ctl, new_token_command
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
@@ -34,6 +35,7 @@ MAX_TOKEN_BYTES = 8192
 """Longer tokens are refused without verification."""
 LEEWAY = timedelta(seconds=60)
 """The allowed difference between the clocks of two heads."""
+_UNITS = {"d": 86400, "h": 3600, "min": 60, "s": 1}
 _UID = re.compile(UID_PATTERN)
 _SUBJECT = re.compile("[A-Za-z0-9][A-Za-z0-9 ._@+:/=-]{0,127}")
 """The audit log shows the subject, so it is plain text on one line."""
@@ -53,6 +55,8 @@ class Claims:
     not_before: datetime | None = None
     token_id: str | None = None
     """Identifies the token in the audit log. It is not secret."""
+    lifespan: timedelta | None = None
+    """For how long it was issued, if it says so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +124,15 @@ def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:
         expires=expires,
         not_before=_read_time(payload, "nbf"),  # Not `iat`: the issuer's clock may have been ahead.
         token_id=token_id if isinstance(token_id, str) else None,
+        lifespan=_read_lifespan(payload, expires),
     )
+
+
+def _read_lifespan(payload: Mapping[str, Any], expires: datetime) -> timedelta | None:
+    with suppress(Unauthorized):  # A token is valid without `iat`.
+        if (issued := _read_time(payload, "iat")) and issued < expires:
+            return expires - issued
+    return None
 
 
 def _read_time(payload: Mapping[str, Any], name: str) -> datetime | None:
@@ -143,6 +155,16 @@ def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> No
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
 
 
+def replacement_command(claims: Claims, *more_permissions: str) -> Command:
+    """Return the command for a token with the same subject, permissions and lifespan."""
+    permissions = claims.permissions.intersection(PERMISSIONS).union(more_permissions)
+    if claims.lifespan is None or JOIN_PERMISSION in permissions - claims.permissions:  # That limits the lifespan.
+        return new_token_command(*permissions, subject=claims.subject)
+    seconds = round(claims.lifespan.total_seconds())
+    lifespan = next(f"{seconds // size}{unit}" for unit, size in _UNITS.items() if seconds % size == 0)
+    return new_token_command(*permissions, lifespan=lifespan, subject=claims.subject)
+
+
 def advise_new_token(refusal: Unauthorized, permission: str | None) -> Unauthorized:
     """Add the command for a token that a route with this permission accepts, and that can replace the refused one."""
     permissions = {permission} if permission else set()
@@ -151,8 +173,11 @@ def advise_new_token(refusal: Unauthorized, permission: str | None) -> Unauthori
     if permissions == {JOIN_PERMISSION}:  # Its reader is on the head that wants to join.
         invite = ctl("token", "--join", on="other", root=True)
         reason = Message("{}. For a new one, run on a head of the cluster: {}", refusal, invite)
+    elif isinstance(refusal, RejectedToken):
+        reason = Message("{}. For a new one, run: {}", refusal, replacement_command(refusal.claims, *permissions))
     else:
-        reason = Message("{}. For a new one, run: {}", refusal, new_token_command(*permissions))
+        make = new_token_command(*permissions)
+        reason = Message("{}. For a new one, choose a DURATION such as 12h or 365d, and run: {}", refusal, make)
     if isinstance(refusal, RejectedToken):
         return RejectedToken(refusal.claims, reason, code=refusal.code)
     return Unauthorized(reason, code=refusal.code)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -147,6 +148,26 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     assert "is leaving" in refusal["reason"]
     await leaving
     await wait_for(lambda: len(first.agent.registry.members.revoked) == 1)
+
+
+@pytest.mark.root
+async def test_an_eviction_and_a_leave_name_the_tokens_that_end(heads: list[ClusterHead]) -> None:
+    first, second, third = heads
+    await form_cluster(*heads)
+    subjects = {"grafana": third, "prometheus": second, "stays": first, "withdrawn": third}
+    for subject, issuer in subjects.items():
+        made = await issuer.answer("POST", "/head/token", {"permissions": ["HeadsRead"], "subject": subject}, 201)
+    await third.data("DELETE", f"/token/{made['data']['token']}")
+    await wait_for(lambda: first.agent.registry.members.revoked)
+
+    for words, ending in ((("heads", "evict", third.uid), "grafana"), (("--head", second.uid, "leave"), "prometheus")):
+        plan = (await first.ctl(*words)).stderr
+        with log_lines() as lines:
+            result = (await first.ctl(*words, "--yes")).stdout
+        journal = [line["subject"] for line in lines if line["event"] == "Token revoked"]
+        for text in (plan, result):
+            assert re.findall(r"[0-9a-f]{16} of (\w+)", text) == [ending], text
+        assert journal == [ending]
 
 
 async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[ClusterHead]) -> None:

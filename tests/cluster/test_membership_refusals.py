@@ -192,6 +192,15 @@ async def test_a_head_that_leaves_has_a_backup_and_no_valid_tokens(member: Membe
     assert len(await member.backups.list_backups()) == 1
 
 
+async def test_the_plan_of_a_recovery_counts_each_kind_and_names_the_tokens(member: Member) -> None:
+    claims = Claims(PEER, "grafana", frozenset(), member.clock.now() + timedelta(hours=1), token_id="t")
+    await TokenStore(member.store, member.registry, member.clock).add(claims)
+    await member.store.commit(Put(Kind.BOOTCONFIG, "b" * 32, {}), *(Put(Kind.REPO, uid * 32, {}) for uid in "cd"))
+    member.store.staleness = NO_QUORUM
+    plan = await member.manager.plan_recovery()
+    assert (plan.bootconfigs, plan.repos, list(plan.tokens)) == (1, 2, ["t"])
+
+
 @pytest.mark.parametrize("knows_it", [False, True])
 async def test_an_evicted_head_leaves_without_a_write(member: Member, *, knows_it: bool) -> None:
     member.database.is_evicted = not knows_it

@@ -11,7 +11,7 @@ import pytest
 from agent.base.formatting import rfc3339
 from agent.cluster.wire import LeaveResult
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.commands.shared.sole_files import describe_sole_files, request_sole_files
+from agent.ctl.commands.shared.sole_files import describe_sole_files, request_losses
 from agent.ctl.display.blocks import in_pipe
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.heads.sole_files import SoleFiles
@@ -100,4 +100,4 @@ def test_an_agent_that_cannot_list_them_is_no_reason_for_a_warning(tmp_path: Pat
 
 def test_an_agent_that_does_not_answer_is_more_than_a_warning(tmp_path: Path) -> None:
     with pytest.raises(CliError):
-        request_sole_files(AgentEndpoint(str(tmp_path / "absent")), UID)
+        request_losses(AgentEndpoint(str(tmp_path / "absent")), UID)

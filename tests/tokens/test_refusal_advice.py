@@ -26,5 +26,6 @@ async def test_the_command_in_a_refusal_makes_a_token_that_works(tmp_path):
         }.items():
             status, reason = await list_images(head, token)
             assert (status, why in reason) == (401, True), reason
-            made = await head.ctl(*reason.partition("cw-headctl ")[2].split())
+            assert ("--lifespan DURATION" in reason) == (token != revoked)
+            made = await head.ctl(*reason.partition("cw-headctl ")[2].replace("DURATION", "365d").split())
             assert await list_images(head, made.stdout.strip()) == (200, None)

@@ -44,7 +44,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ETCD, SQLITE, Delete, RecordStore
 from agent.tls.cluster_members import Head
-from agent.tokens.store import TokenStore
+from agent.tokens.store import TokenStore, log_ended
 
 log = structlog.get_logger()
 
@@ -91,6 +91,7 @@ class MembershipManager:
         self._client = client
         self._backups = backups
         self._clock = clock
+        self._tokens = TokenStore(store, registry, clock)
         self._restart = restart
         self._check_not_copy = check_not_copy
         self._checks = MembershipChecks(current, store, database, registry, site_etcd)
@@ -300,6 +301,7 @@ class MembershipManager:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
         uid, others, cluster = self._registry.self_uid, self._checks.other_heads(), uuid4().hex
         steps = change.steps
+        tokens = await self._tokens.list_valid([uid])
         while True:
             try:
                 state = await self._ask_state()
@@ -307,7 +309,9 @@ class MembershipManager:
                 if has_copy and not self._store.has_quorum and self._checks.is_left_behind():
                     break  # It has given up its member, and no head is left that could confirm the rest.
                 if state is not MembershipState.REMOVED:
-                    await TokenStore(self._store, self._registry, self._clock).revoke_issued_by(uid)
+                    await self._tokens.revoke_issued_by(uid)
+                    log_ended(tokens)
+                    tokens = {}
                     with steps.record("give up this head's part of the database"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)
@@ -356,8 +360,14 @@ class MembershipManager:
         """Return with which records `recover` would continue. Raises the same errors."""
         self._checks.check_recovery()
         origin = await self.load_newest_records()
-        images = len(await self._store.list_records(Kind.IMAGE))
-        return RecoveryPlan(**asdict(origin), images=images, copy_age=round(self._store.staleness or 0.0, 1))
+        return RecoveryPlan(
+            **asdict(origin),
+            images=len(await self._store.list_records(Kind.IMAGE)),
+            bootconfigs=len(await self._store.list_records(Kind.BOOTCONFIG)),
+            repos=len(await self._store.list_records(Kind.REPO)),
+            tokens=await self._tokens.list_valid(self._registry.members.heads),
+            copy_age=round(self._store.staleness or 0.0, 1),
+        )
 
     async def recover(self, evicted: Collection[str] = ()) -> RecoveryResult:
         """Continue alone with this head's newest records, after the other heads are lost.
@@ -373,12 +383,14 @@ class MembershipManager:
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await self._disks.state.run(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, others, evicted)
+            tokens = await self._tokens.list_valid(self._registry.members.heads)
             self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
             await self._keep_unread_data(origin)
             await self._changes.abort("continue alone")  # A leave would wait for the quorum for ever.
             claim.keep()
             await self._database.pause_writes("this head continues alone: try again in a few seconds")
             await self._switch(directory)
+        log_ended(tokens)
         log.warning(
             "Database recovered: this head continues alone, in a new cluster",
             records=count,

@@ -15,15 +15,17 @@ from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import request_roster
 from agent.ctl.client.restart_wait import wait_for_restart
 from agent.ctl.commands.shared.declaration import set_command
+from agent.ctl.commands.shared.ending_tokens import describe_tokens
 from agent.ctl.commands.shared.membership import JOIN_TIMEOUT
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.shared.recovery import describe_source
-from agent.ctl.commands.shared.sole_files import KEEP_ITS_DISK, describe_sole_files, read_sole_files, request_sole_files
+from agent.ctl.commands.shared.sole_files import KEEP_ITS_DISK, describe_sole_files, read_losses, request_losses
 from agent.ctl.display.blocks import Block
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import format_count
 from agent.ctl.display.result import Result
 from agent.heads.sole_files import SoleFiles
+from agent.tokens.wire import TokenRecord
 
 
 class LeavePlan(Struct, frozen=True):
@@ -32,6 +34,7 @@ class LeavePlan(Struct, frozen=True):
     uid: str | None
     cluster_size: int | None
     sole_files: Mapping[str, SoleFiles]
+    tokens: Mapping[str, TokenRecord]
 
 
 class Departure(Struct, frozen=True):
@@ -39,6 +42,7 @@ class Departure(Struct, frozen=True):
 
     result: LeaveResult
     sole_files: Mapping[str, SoleFiles]
+    tokens: Mapping[str, TokenRecord]
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -51,15 +55,16 @@ def leave(arguments: Arguments) -> Result[Departure]:
     agent = arguments.agent
     cluster_size = _count_members(agent)
     if cluster_size != 1:  # The agent refuses if this head is alone.
-        plan = LeavePlan(agent.head, cluster_size, request_sole_files(agent, "self").by_head)
+        losses = request_losses(agent.on(None), agent.head or "self")  # Another head would want a token.
+        plan = LeavePlan(agent.head, cluster_size, losses.sole_files, losses.tokens)
         arguments.display.confirm("leave", Result(plan, _render_plan, json=None), word="leave")
     run = get_cluster_info(agent, "leave").run
     reply = request(agent, LEAVE, doing="leave", timeout=JOIN_TIMEOUT)
-    sole_files = read_sole_files(reply)
+    losses = read_losses(reply)
     if not agent.head:  # This head's agent cannot reach a head that has left.
         wait_for_restart(agent, run, "leave")
-    departure = Departure(reply.data, sole_files.by_head)
-    return Result(departure, _render_departure, json=reply.raw_data | sole_files.as_json(), changed=True)
+    departure = Departure(reply.data, losses.sole_files, losses.tokens)
+    return Result(departure, _render_departure, json=reply.raw_data | losses.as_json(), changed=True)
 
 
 def _count_members(agent: AgentEndpoint) -> int | None:
@@ -81,6 +86,7 @@ def _render_plan(plan: LeavePlan) -> Iterator[Block]:
     if plan.cluster_size:
         cluster += f" of {plan.cluster_size}"
     yield Message("{} leaves {} and continues alone, with its own copy of the objects.", name, cluster)
+    yield from describe_tokens(plan.tokens)
     yield from describe_sole_files(plan.sole_files)
 
 
@@ -92,4 +98,5 @@ def _render_departure(departure: Departure) -> Iterator[Block]:
     yield Message("{} has left {}, and continues alone.", head(result.left, "Head "), remaining)
     if result.records and result.records.unread_data:
         yield from describe_source(result.records)
+    yield from describe_tokens(departure.tokens, have_ended=True)
     yield from describe_sole_files(departure.sole_files, KEEP_ITS_DISK)

@@ -16,8 +16,9 @@ def format_age(time: str, now: float) -> str:
     except (ValueError, OverflowError):
         return time
     if seconds <= -2:
-        # The factor keeps a time that was just set to 4 h from being 3 h.
-        return f"in {format_span(-seconds * 1.01)}"
+        # The margin keeps a time that was just set to 4 h from being 3 h.
+        margin = min(-seconds * 0.01, 300)
+        return f"in {format_span(margin - seconds)}"
     return format_span(max(seconds, 0))
 
 

@@ -14,7 +14,7 @@ from agent.ctl.commands.heads.results import DownEviction, DownEvictionPlan, Hea
 from agent.ctl.commands.shared.confirmed_plan import accepts_plan, check_plan_not_grown
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.shared.recovery import describe_recovery
-from agent.ctl.commands.shared.sole_files import read_sole_files, request_sole_files
+from agent.ctl.commands.shared.sole_files import read_losses, request_losses
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
 from agent.ctl.display.result import AnyResult, Result
 from agent.heads.wire import (
@@ -63,7 +63,8 @@ def _evict_head(arguments: Arguments) -> AnyResult:
 
         return evict_compromised(arguments, target.uid, target.head.joined)
     reply = request(arguments.agent, EVICT_HEAD.at(target.uid), doing=doing)
-    done = HeadEviction(target.uid, target.head, read_sole_files(reply).by_head)
+    losses = read_losses(reply)
+    done = HeadEviction(target.uid, target.head, losses.sole_files, losses.tokens)
     return Result(done, views.head_evicted, json=target.uid, changed=True)
 
 
@@ -76,9 +77,9 @@ def _plan_head(arguments: Arguments, doing: Text) -> Result[HeadEviction]:
         # An earlier command has removed the head. The other steps are still needed.
         uid = arguments.uid
         record = {"uid": uid, "description": "", "state": "not in the cluster any more"}
-    sole_files = request_sole_files(arguments.agent, uid)
-    plan = HeadEviction(uid, decode(record, HeadSummary), sole_files.by_head, arguments.compromised)
-    return Result(plan, views.head_plan, json={"removed": [record], "kept": [], **sole_files.as_json()})
+    losses = request_losses(arguments.agent, uid)
+    plan = HeadEviction(uid, decode(record, HeadSummary), losses.sole_files, losses.tokens, arguments.compromised)
+    return Result(plan, views.head_plan, json={"removed": [record], "kept": [], **losses.as_json()})
 
 
 def _evict_down(arguments: Arguments) -> AnyResult:
@@ -89,7 +90,8 @@ def _evict_down(arguments: Arguments) -> AnyResult:
             return plan
         arguments.display.confirm(_EVICT_DOWN, plan)
         reply = _evict_confirmed(arguments, reply)
-    done = DownEviction(reply.data, reply.kept(KeptHead), read_sole_files(reply).by_head, reply.meta.get("records"))
+    losses = read_losses(reply)
+    done = DownEviction(reply.data, reply.kept(KeptHead), losses.sole_files, losses.tokens, reply.meta.get("records"))
     return Result(
         done, views.down_evicted, json=_to_json(reply), exit_status=degraded_if(done.kept), changed=bool(done.removed)
     )
@@ -103,10 +105,12 @@ def _plan_down(arguments: Arguments, reply: _EvictionReply) -> Result[DownEvicti
     recovery = []
     if arguments.force and reply.meta["alone"]:
         recovery = describe_recovery(arguments.agent)
+    losses = read_losses(reply)
     plan = DownEvictionPlan(
         down=arguments.display.sort_heads(reply.data, lambda down: down.uid),
         kept=reply.kept(KeptHead),
-        sole_files=read_sole_files(reply).by_head,
+        sole_files=losses.sole_files,
+        tokens={} if recovery else losses.tokens,  # The plan of the recovery names them.
         is_forced=arguments.force,
         recovery=recovery,
     )
@@ -130,4 +134,4 @@ def _evict_confirmed(arguments: Arguments, shown: _EvictionReply) -> _EvictionRe
 
 
 def _to_json(reply: _EvictionReply) -> dict[str, object]:
-    return {"removed": reply.raw_data, "kept": reply.raw_kept, **read_sole_files(reply).as_json()}
+    return {"removed": reply.raw_data, "kept": reply.raw_kept, **read_losses(reply).as_json()}

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from agent.base.advice import Command, Message, ctl, head, operands
 from agent.ctl.commands.heads.results import CompromisedEviction, DownEviction, DownEvictionPlan, HeadEviction
 from agent.ctl.commands.heads.views import tabulate_down
+from agent.ctl.commands.shared.ending_tokens import describe_tokens
 from agent.ctl.commands.shared.recovery import describe_source
 from agent.ctl.commands.shared.sole_files import KEEP_ITS_DISK, describe_sole_files
 from agent.ctl.display.blocks import Block, Line, Table, Variant
@@ -22,6 +23,7 @@ def head_plan(plan: HeadEviction) -> Iterator[Block]:
         f"1 head leaves the cluster permanently: {name}, {plan.head.state}, uid {plan.uid}.",
     )
     yield "Its certificate and its tokens are refused from then on."
+    yield from describe_tokens(plan.tokens)
     if plan.is_compromised:
         yield "All unused join tokens are revoked. Then confirm the heads that it could have added or changed."
         yield from describe_sole_files(plan.sole_files, "Do not trust its copies. Upload these files again.")
@@ -32,6 +34,7 @@ def head_plan(plan: HeadEviction) -> Iterator[Block]:
 def head_evicted(done: HeadEviction) -> Iterator[Block]:
     """Render an evicted head. A terminal gets its description, because the list of heads no longer has its name."""
     yield Variant(f"Removed {done.uid}", f"Removed {done.head.description or done.uid}")
+    yield from describe_tokens(done.tokens, have_ended=True)
     yield from describe_sole_files(done.sole_files, KEEP_ITS_DISK)
 
 
@@ -52,6 +55,7 @@ def down_plan_for_terminal(plan: DownEvictionPlan) -> Iterator[Block]:
 def _explain_plan(plan: DownEvictionPlan) -> Iterator[Line]:
     yield from map(_describe_kept, plan.kept)
     yield f"{format_count(len(plan.down), 'head')} would be removed permanently."
+    yield from describe_tokens(plan.tokens)
     yield from describe_sole_files(plan.sole_files)
     if plan.is_forced:
         yield "If this head cannot write to the database, it continues alone. Keep the other head off."
@@ -66,6 +70,7 @@ def down_evicted(done: DownEviction) -> list[Block]:
     lines += map(_describe_kept, done.kept)
     if done.records:
         lines += describe_source(done.records)
+    lines += describe_tokens(done.tokens, have_ended=True)
     lines += describe_sole_files(done.sole_files)
     return lines or ["No head is down."]
 

@@ -7,9 +7,11 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from agent.base.advice import Message
+from agent.ctl.display.blocks import Line
 from agent.heads.sole_files import SoleFiles
 from agent.heads.wire import DownHead, HeadSummary, KeptHead, RecordSource
 from agent.peers.head_status import QuorumState
+from agent.tokens.wire import TokenRecord
 
 
 class HeadList(Struct, frozen=True, kw_only=True):
@@ -42,6 +44,7 @@ class HeadEviction(Struct, frozen=True):
     uid: str
     head: HeadSummary
     sole_files: Mapping[str, SoleFiles]
+    tokens: Mapping[str, TokenRecord]
     is_compromised: bool = False
 
 
@@ -51,8 +54,9 @@ class DownEvictionPlan(Struct, frozen=True, kw_only=True):
     down: Sequence[DownHead]
     kept: Sequence[KeptHead]
     sole_files: Mapping[str, SoleFiles]
+    tokens: Mapping[str, TokenRecord]
     is_forced: bool
-    recovery: Sequence[str]
+    recovery: Sequence[Line]
     """What this head keeps, if it would continue alone."""
 
 
@@ -62,6 +66,7 @@ class DownEviction(Struct, frozen=True):
     removed: Sequence[DownHead]
     kept: Sequence[KeptHead]
     sole_files: Mapping[str, SoleFiles]
+    tokens: Mapping[str, TokenRecord]
     records: RecordSource | None
     """Set if this head continues alone."""
 

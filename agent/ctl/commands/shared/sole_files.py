@@ -17,46 +17,51 @@ from agent.ctl.display.formats import format_count
 from agent.ctl.display.output import eprint
 from agent.heads.sole_files import SoleFiles
 from agent.heads.wire import LIST_SOLE_FILES
+from agent.tokens.wire import TokenRecord
 
 _MAX_SHOWN = 20
 KEEP_ITS_DISK = "Keep its disk until the files are on another head."
 _SYNC_FIRST = Message("To copy them to the other heads first, run: {}", ctl("--all-heads", "files", "sync"))
 
 
-class SoleFilesAnswer:
-    """The files that only some heads have, by uid."""
+class HeadLosses:
+    """What goes with some heads: the files that only they have, by uid, and their valid tokens, by id."""
 
-    def __init__(self, raw: Mapping[str, object]) -> None:
-        self._raw = raw
-        self.by_head = decode(raw, dict[str, SoleFiles])
+    def __init__(self, sole_files: Mapping[str, object], meta: Mapping[str, object]) -> None:
+        self._raw_files = sole_files
+        self._raw_tokens = meta.get("tokens", {})
+        self.sole_files = decode(sole_files, dict[str, SoleFiles])
+        self.tokens = decode(self._raw_tokens, dict[str, TokenRecord])
 
     def as_json(self) -> dict[str, object]:
-        """Return the field `sole_files`, if there is something to say."""
-        if describe_sole_files(self.by_head):
-            return {"sole_files": self._raw}
-        return {}
+        """Return the fields `sole_files` and `tokens`, each if there is something to say."""
+        fields: dict[str, object] = {}
+        if describe_sole_files(self.sole_files):
+            fields["sole_files"] = self._raw_files
+        if self.tokens:
+            fields["tokens"] = self._raw_tokens
+        return fields
 
 
-def read_sole_files(reply: ApiResponse[Any, Any]) -> SoleFilesAnswer:
-    """Return the files in the `meta` of an eviction or a leave."""
-    return SoleFilesAnswer(reply.raw_meta.get("sole_files", {}))
+def read_losses(reply: ApiResponse[Any, Any]) -> HeadLosses:
+    """Return the losses in the `meta` of an eviction or a leave."""
+    return HeadLosses(reply.raw_meta.get("sole_files", {}), reply.raw_meta)
 
 
-def request_sole_files(agent: AgentEndpoint, uid: str) -> SoleFilesAnswer:
-    """Return the files that only this head has, by its uid. Empty if the agent is older, or knows no such head.
+def request_losses(agent: AgentEndpoint, uid: str) -> HeadLosses:
+    """Return what would go with this head. Empty if the agent is older, or knows no such head.
 
     Another error of the agent is only a warning, because it must not prevent the removal of a head.
     """
     try:
-        return SoleFilesAnswer(
-            request(agent, LIST_SOLE_FILES.at(uid), doing=Message("list the files of {}", head(uid, "head "))).raw_data
-        )
+        reply = request(agent, LIST_SOLE_FILES.at(uid), doing=Message("list the files of {}", head(uid, "head ")))
+        return HeadLosses(reply.raw_data, reply.raw_meta)
     except CliError as err:
         if not err.http_status:
             raise
         if not err.lacks_route and err.code != "not-found":  # Silence would mean that it has no such files.
             eprint(Message("Warning: the head may have the only copy of files: {}", err.reason))
-        return SoleFilesAnswer({})
+        return HeadLosses({}, {})
 
 
 def describe_sole_files(by_head: Mapping[str, SoleFiles], advice: Text = "") -> list[Line]:
