@@ -21,7 +21,9 @@ from agent.base.threads import Threads
 class JsonStateFile(PersistentState):
     """`PersistentState` in one file."""
 
-    def __init__(self, disks: Disks, path: Path) -> None:
+    def __init__(self, disks: Disks, path: Path, *, may_overwrite: bool = False) -> None:
+        """With `may_overwrite`, a write also works on a full disk, but a power failure may then damage the file."""
+        self._may_overwrite = may_overwrite
         self._disks = disks
         self._path = path
         self._thread = Threads("state file")
@@ -33,8 +35,18 @@ class JsonStateFile(PersistentState):
 
     @override
     async def write(self, content: Mapping[str, Any]) -> None:
-        write = partial(write_atomically, self._path, encode_json(content))
+        write = partial(self._write, encode_json(content))
         await self._disks.state.attempt(f"write {self._path}", write, threads=self._thread)
+
+    def _write(self, content: bytes) -> None:
+        try:
+            write_atomically(self._path, content)
+        except Unavailable:
+            if not self._may_overwrite:
+                raise
+            with self._path.open("r+b") as file:  # It has its block already.
+                file.write(content)
+                file.truncate()
 
     def _read(self) -> dict[str, Any] | None:
         try:

@@ -21,7 +21,7 @@ from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.versions import MemberVersions, find_missed_release, parse_version, version_problem
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
-from agent.cluster.membership_findings import check_pending_change, explain_lost_quorum
+from agent.cluster.membership_findings import check_pending_change, explain_departed, explain_lost_quorum
 from agent.config.sections import EtcdConfig
 from agent.config.system_files import AGENT_UNIT
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -38,6 +38,7 @@ from agent.doctor.finding import (
     reword,
     warning,
 )
+from agent.doctor.ignored import compute_id
 from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
@@ -53,6 +54,8 @@ MAX_COPY_AGE = 180.0
 MAX_START_TIME = 180.0
 """Seconds after its join or its start within which a head gets its member, even if it must wait for other heads."""
 _MEMBERS = "database members"
+_ALL_VOTERS = "etcd"
+"""The subject of a finding about no voter in particular."""
 _DEFAULT_PEER_PORT = EtcdConfig().peer_port
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
@@ -105,6 +108,7 @@ def merge_findings(registry: HeadRegistry, findings: Sequence[Finding]) -> list[
     """Report a lost quorum once, with what the other heads have answered."""
     if registry.problem:  # This head was removed.
         findings = list(map(postpone_writes, findings))
+    findings = explain_departed(findings, registry.evidence)
     try:
         members = registry.members
     except Unavailable:
@@ -194,7 +198,9 @@ async def _examine_members(
     is_answering = any(member.head_uid == self_uid and member.healthy for member in members)
     if is_answering and (versions := await database.etcd.read_versions()):
         findings += check_etcd_version(versions)
-    return DoctorCheckResult(findings, {"members": line})
+    # One of two heads gives up its vote for a reboot. That does not end the warning about two voters.
+    standing = [_ALL_VOTERS] if len(with_agent) == 2 else []
+    return DoctorCheckResult(findings, {"members": line}, unknown_subjects=standing)
 
 
 def check_etcd_version(versions: MemberVersions) -> list[Finding]:
@@ -307,6 +313,8 @@ def check_members(
         is_joining = any(uid in starting and uid not in down for uid in others)
         hint = "wait a minute: another head is joining" if is_joining else "see the finding about the third head"
         finding = reword(finding, todo=hint)
+        if others <= set(maintenance):
+            finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; the other heads are in maintenance")
     found = [_describe_unchecked(uid, in_maintenance=uid in maintenance) for uid in unchecked]
     if not unchecked or finding.level is not Level.OK:  # Otherwise it is not known how many may fail.
         found.insert(0, finding)
@@ -314,13 +322,15 @@ def check_members(
     for member in members:
         if member.is_voter or ((member.healthy or member.is_unchecked) and not needs_voter):
             continue  # A surplus head has a copy without a vote.
+        if member.head_uid in maintenance:
+            continue
         answers = member.healthy or member.lags
         detail = "its member has no vote" + (": it has not caught up" if answers else ", and does not answer")
         advice = advise(member.head_uid) if member.head_uid in heads else _HEAD_WAS_REMOVED
         subject, silent = head_name(member.head_uid, self_uid), [] if member.healthy else [member.head_uid]
         found.append(warning(_MEMBERS, subject, detail, advice, cause="member-without-vote", items=silent))
     if needs_voter and len(voters) == len(members):
-        for uid in sorted(set(heads) - _head_uids(members)):
+        for uid in sorted(set(heads) - _head_uids(members) - set(maintenance)):
             detail = "it has no member of the database"
             found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
@@ -373,7 +383,7 @@ def _head_uids(members: Iterable[EtcdMemberStatus]) -> set[str]:
 
 def _quorum_finding(voters: int, unhealthy: Sequence[str], count: str, removable: Collection[str]) -> Finding:
     healthy, quorum = voters - len(unhealthy), voters // 2 + 1
-    names = ", ".join(unhealthy) or "etcd"
+    names = ", ".join(unhealthy) or _ALL_VOTERS
     if healthy < quorum:
         detail = f"{count}, and {quorum} must: nothing can be written"
         todo = Message(
@@ -390,6 +400,11 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str], count: str, removable
             )
         return warning(_MEMBERS, names, f"{count}; {losses}", todo, cause="member-down", items=unhealthy)
     if voters == 2:
-        todo = Message("add a third head. To print the command: `{}`", ctl("token", "--join", root=True))
-        return warning(_MEMBERS, names, f"{count}; if one fails, the database is down", todo, cause="two-members")
+        finding = warning(_MEMBERS, names, f"{count}; if one fails, the database is down", None, cause="two-members")
+        todo = Message(
+            "add a third head or a witness. To print the command: `{}`. To accept the risk instead: `{}`",
+            ctl("token", "--join", root=True),
+            ctl("--all-heads", "status", "--ignore", compute_id(finding)),
+        )
+        return reword(finding, todo=todo)
     return ok(_MEMBERS, names, f"{count}; {may_fail or 'none'} may fail")

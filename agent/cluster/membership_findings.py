@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from agent.base.advice import Message, ctl, head
 from agent.cluster.join.refusals import advise_keeping_records
@@ -28,7 +28,9 @@ def explain_lost_quorum(lost: Finding, members: ClusterMembers, evidence: Mappin
         if departed == others:
             todo = Message(
                 "to join the heads that have the current records, run on one of them `{}`, and here the printed "
-                "command. To continue alone instead, without the changes that this head has missed, run `{}`",
+                "command with --force. That replaces this head's images, boot configurations and repositories with "
+                "theirs, after a backup. To continue alone instead, without the changes that this head has missed, "
+                "run `{}`",
                 _INVITE,
                 _RECOVER,
             )
@@ -38,6 +40,20 @@ def explain_lost_quorum(lost: Finding, members: ClusterMembers, evidence: Mappin
     else:
         return lost
     return reword(lost, detail=Message("{}; {}", lost.description, cause), todo=todo)
+
+
+def explain_departed(findings: Sequence[Finding], evidence: Mapping[str, Evidence]) -> list[Finding]:
+    """Reword the findings about heads that answer from another cluster. They neither come back nor meet a firewall."""
+    departed = {uid for uid, answer in evidence.items() if answer is Evidence.OTHER_CLUSTER}
+    departed |= {finding.subject for finding in findings if finding.cause == "cluster-split"}
+    detail = "it sends no heartbeats, because it now belongs to another cluster"
+    todo = "see the finding about the database or the cluster"
+    return [
+        reword(finding, detail=detail, todo=todo)
+        if finding.subject in departed and finding.cause in ("head-not-up", "heartbeats-blocked")
+        else finding
+        for finding in findings
+    ]
 
 
 def _say_of_each(uids: Iterable[str], predicate: str) -> Message:

@@ -84,7 +84,8 @@ class LossHistory:
                 self._record(peer.uid)
 
     def _on_crash(self, peer: MonitoredPeer) -> None:
-        if peer.uid in self._present:
+        # An agent that could not save its stop believes in a crash.
+        if peer.uid in self._present and peer.stopped_at is None:
             self._record(peer.uid)
 
     def _record(self, uid: str) -> None:

@@ -57,6 +57,10 @@ class Site(Observer):
     def restart_with_a_lost_announcement(self):
         self.start_again(crashed=False)
 
+    def restart_that_is_not_saved(self):
+        self.receive(PEER, stopping=True, restarting=True)
+        self.start_again(crashed=True)
+
     def maintenance(self):
         before = self.roster.now
         self.roster.now = members({PEER: replace(head(), maintenance="2999-01-01T00:00:00Z"), OTHER: head()})
@@ -81,6 +85,7 @@ HARMLESS = [
     Site.stop,
     Site.restart,
     Site.restart_with_a_lost_announcement,
+    Site.restart_that_is_not_saved,
     Site.maintenance,
     Site.own_pause,
     Site.own_cut,

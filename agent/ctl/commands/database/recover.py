@@ -63,3 +63,5 @@ def _render_recovered(done: RecoveryResult) -> Iterator[Block]:
     yield f"The backup is {done.backup.name}."
     for uid in done.others:
         yield Message("Left behind: {}. To add it again, run here: {}", head(uid), ctl("token", "--join", root=True))
+    if done.others:
+        yield "There, add --force to the printed command. That replaces that head's records, after a backup."
