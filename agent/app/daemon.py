@@ -149,7 +149,7 @@ async def _serve(agent: AgentComponents, runtime: Runtime, signals: Signals, on_
         async with asyncio.timeout(MAX_READY_DELAY):
             await agent.services.supervisor.wait_until_ready()
     async with run_server(agent.api, listeners, context, lambda: live.config.api.drain):
-        agent.heartbeats.losses.begin_run()
+        await agent.heartbeats.losses.begin_run()
         sd_daemon.notify("READY=1")
         log.info("Agent started", version=__version__, head_uid=live.config.head.uid)
         on_ready()

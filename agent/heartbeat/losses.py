@@ -22,7 +22,7 @@ WINDOW = 3600.0
 _MAX_LOSSES = 1000
 """For each head."""
 _SAVE_TIMEOUT = 2.0
-"""Seconds for which a slow disk may delay the agent's stop."""
+"""Seconds for which a slow disk may delay the agent's start or stop."""
 
 
 class _SavedLosses(Struct):
@@ -52,16 +52,20 @@ class LossHistory:
             self._state = msgspec.convert(await self._file.read() or {}, _SavedLosses)
         self._detector.follows_crash = self._state.is_running
 
-    def begin_run(self) -> None:
-        """Record that this agent has started."""
+    async def begin_run(self) -> None:
+        """Record that this agent has started. A crash counts only once that is saved."""
         if self._state.is_running:
             self._record(self._detector.self_uid)
         self._state.is_running = True
-        self.saver.changed.set()
+        self.saver.changed.set()  # For the retries.
+        await self._save_now()
 
     async def end_run(self) -> None:
         """Record that this agent stops in order. If the disk fails, the next run takes the stop for a crash."""
         self._state.is_running = False
+        await self._save_now()
+
+    async def _save_now(self) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(_SAVE_TIMEOUT):
                 await self.saver.save()

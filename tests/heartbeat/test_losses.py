@@ -161,5 +161,5 @@ async def test_a_damaged_history_starts_again(tmp_path, content):
     head.state.mkdir(exist_ok=True)
     (head.state / "lost-heads.json").write_text(content)
     async with head.running():
-        head.agent.heartbeats.losses.begin_run()
+        await head.agent.heartbeats.losses.begin_run()
         assert head.agent.heartbeats.losses.count_recent() == {head.uid: 0}

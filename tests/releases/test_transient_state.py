@@ -57,7 +57,7 @@ async def test_the_crashes_still_count(archive, clock, tmp_path):
     file = JsonStateFile(DISKS, unpack_state(archive, tmp_path) / losses.STATE_FILE)
     history = losses.LossHistory(detector, file, clock)
     await history.load()
-    history.begin_run()
+    await history.begin_run()
     assert history.count_recent() == {uid: CRASHES}
 
 
