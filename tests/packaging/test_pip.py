@@ -64,6 +64,7 @@ def assert_complete(environment: Path) -> None:
         assert {path.relative_to(installed) for path in installed.glob(pattern)} == expected
     for name in ("prometheus/alerts.yml", "prometheus/scrape.yml", "grafana/clusterware-heads.json"):
         assert (package / "data" / name).read_bytes() == (wheels.CHECKOUT / "packaging" / name).read_bytes()
+    assert (package / "data/clusterware_head_agent.te").read_text().startswith("module clusterware_head_agent")
     assert not (package.parent / "bundled.py").exists()
 
 

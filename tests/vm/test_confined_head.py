@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -166,3 +167,12 @@ def test_the_agent_starts_with_a_base_ini_that_is_web_content(head: Machine) -> 
     head.run("chcon -R -t httpd_sys_rw_content_t /opt/scyld")
 
     head.run(f"systemctl restart {SERVICE_UNIT}")
+
+
+def test_the_manual_loads_the_module_without_the_rpm(head: Machine) -> None:
+    page = Page("reference/pip.md")
+
+    head.run(re.sub(r"/opt/\S+/data", "/usr/share/clusterware-head-agent", page.command("checkmodule").text))
+    head.run(page.command("semodule -i").text)
+
+    assert re.search("clusterware_head_agent +cil", head.run("semodule --list-modules=full"))

@@ -45,6 +45,6 @@ def _advise_on_module() -> Message:
 
 def _build_command() -> Command:
     directory = DATA if IS_PIP else PACKAGE.parents[2] / "share" / AGENT_UNIT
-    output = f"/run/{_MODULE}.cil"
+    output = f"/var/lib/selinux/{_MODULE}.cil"  # semodule is confined, and may not load a file from /run or /etc.
     build = command("checkmodule", "-M", "-m", "-C", "-o", output, directory / f"{_MODULE}.te", root=True)
     return build.then(command("semodule", "-i", output))
