@@ -147,7 +147,7 @@ build/repository: tests/setup/fetch-repository | .venv/release
 build/daemons: | release-packages
 	$(say) 'Fetching the daemons whose failures are recorded'
 	@tests/setup/fetch-repository $@ --no-install-recommends apache2 bind9 chrony dnsmasq haproxy isc-dhcp-server \
-	    mariadb-server munge nginx openssh-server redis-server slurmctld tftpd-hpa
+	    gunicorn mariadb-server mosquitto munge nginx openssh-server redis-server slurmctld squid tftpd-hpa
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'

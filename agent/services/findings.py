@@ -15,7 +15,9 @@ from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, make_service_action, ok, reword, warning
 from agent.doctor.wire import ServicesLine
 from agent.services.health.checker import HealthChecker
-from agent.services.state.advice import RELOAD_AGENT, agent_verb, next_command
+from agent.services.journal.excerpt import Excerpt
+from agent.services.journal.no_cause import advise_log_file
+from agent.services.state.advice import RELOAD_AGENT, advise_reading, agent_verb, next_command
 from agent.services.state.assessment import Assessment
 from agent.services.state.problems import HEALTH_CHECK_FAILED, Problem
 from agent.services.state.unit_status import is_up
@@ -52,6 +54,15 @@ def to_finding(name: str, problem: Problem) -> Finding:
     return reword(finding, detail=problem.detail, todo=problem.advice)
 
 
+def add_excerpt(finding: Finding, excerpt: Excerpt) -> Finding:
+    """Return a finding with the last lines of its service. If they have no cause, the advice leads beyond them."""
+    if excerpt.lacks_cause:
+        finding = reword(finding, todo=advise_log_file(finding.advice, advise_reading(full_name(finding.subject))))
+        if not finding.advice.commands:
+            finding = replace(finding, command=None)
+    return replace(finding, journal=excerpt.lines)
+
+
 def _assess_all(supervisor: Supervisor) -> dict[str, Assessment]:
     supervisor.states.refresh()
     return {short_name(unit.name): supervisor.states.assess(unit) for unit in supervisor.units}
@@ -76,7 +87,7 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     trigger_problems = supervisor.states.find_trigger_problems()
     journals = await supervisor.last_lines.of_last_runs(failed)
     found = [
-        replace(finding, journal=journals.get(full_name(finding.subject), ()))
+        add_excerpt(finding, journals.get(full_name(finding.subject), Excerpt()))
         for finding in _findings_of("services", states)
     ]
     found += [to_finding(name, problem) for name, problem in trigger_problems.items()]

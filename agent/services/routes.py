@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from datetime import datetime
+
 import msgspec
 
 from agent.base.errors import DependencyFailed, Forbidden, InvalidValue, TimedOut
@@ -11,6 +14,7 @@ from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
 from agent.services.health.checker import HealthChecker
+from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.streams import JournalStreams
 from agent.services.state.failure_cause import describe_cause
 from agent.services.state.unit_status import has_failed_result, is_up
@@ -76,17 +80,22 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
     return Result(results, after_response=act_on_agent if actions.own_jobs else None)
 
 
-@Route(SHOW_SERVICE, RouteAccess.KNOWN_HEAD)
+@Route(SHOW_SERVICE, RouteAccess.KNOWN_HEAD, parameters=("errors_since",))
 async def show_service(request: RequestContext, supervisor: Supervisor) -> Result[ServiceDetails]:
     """Show a service with the reasons for its state, and the decision of the restart policy."""
+    errors_since = _parse_errors_since(request.query_param("errors_since", ""))
     unit_name = await supervisor.table.find_unit(request.path_param("name"))
     details = await supervisor.details(unit_name)
     await supervisor.table.wait_until_current()
     unit = supervisor.unit(unit_name) or Unit(unit_name)
-    journal: tuple[str, ...] = ()
+    excerpt = Excerpt()
+    errors = None
     # An address does not authenticate for the journal: every user of the other head has that address.
-    if supervisor.states.assess(unit).has_failed and request.caller.authenticated_by != "address":
-        journal = await supervisor.last_lines.of_last_run(unit)
+    if request.caller.authenticated_by != "address":
+        if supervisor.states.assess(unit).has_failed:
+            excerpt = await supervisor.last_lines.of_last_run(unit)
+        if errors_since is not None:
+            errors = await supervisor.last_lines.read_errors(unit_name, errors_since)
     decision = supervisor.restarter.decisions.get(unit_name)
     paused = supervisor.restarter.pauses.reason(unit_name)
     return Result(
@@ -102,12 +111,24 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
             attempted=details.start_attempted,
             conditions=details.conditions if not unit.condition_met else (),
             stale=details.needs_daemon_reload,
-            journal=journal,
+            journal=excerpt.lines,
+            journal_lacks_cause=excerpt.lacks_cause,
+            errors=errors,
             decision_steps=steps_of(decision.reason if decision else None),
             paused_steps=steps_of(paused),
             cause=describe_cause(unit, details.exit_description) if has_failed_result(unit) else None,
         )
     )
+
+
+def _parse_errors_since(text: str) -> float | None:
+    if not text:
+        return None
+    with suppress(ValueError):
+        since = datetime.fromisoformat(text)
+        if since.tzinfo is not None:
+            return since.timestamp()
+    raise InvalidValue("?errors_since must be a time such as 2026-11-24T08:00:00Z")
 
 
 @Route(PAUSE_RESTARTS, RouteAccess.KNOWN_HEAD)

@@ -119,6 +119,10 @@ class ActionResult(Struct, frozen=True):
     detail_steps: tuple[AdviceStep, ...] = ()
     affected: tuple[str, ...] = ()
     """The other services on which the result depends, because systemd has passed the action on to them."""
+    journal_lacks_cause: bool = False
+    """The program has failed by itself, and none of its lines looks like the reason."""
+    began: str | None = None
+    """When the action began, in RFC 3339 with microseconds. Null if it was not tried."""
 
     @property
     def explanation(self) -> Message:
@@ -194,6 +198,10 @@ class ServiceDetails(Struct, frozen=True):
     paused_steps: tuple[AdviceStep, ...] = ()
     cause: str | None = None
     """Why it has failed, as the journal and the result of an action say it."""
+    journal_lacks_cause: bool = False
+    """The program has failed by itself, and none of its lines looks like the reason."""
+    errors: tuple[str, ...] | None = None
+    """The errors that it has logged since ?errors_since. Null without that, or if the journal was not read."""
 
 
 class CheckAttempt(Struct, frozen=True):

@@ -226,7 +226,7 @@ def test_a_disabled_service_still_started_at_boot(units: UnitFiles) -> None:
 def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
     name = r"clusterware-a\x2db"
-    units.add(name, "ExecStart=/bin/false", load=False)
+    units.add(name, "ExecStart=/bin/sh -c 'echo error: no peer; sleep 0.3; exit 1'", load=False)
     units.head.systemctl("enable", name)
     units.head.systemctl("start", name, check=False)
     wait_for(lambda: units.state(name) == "failed", "it to fail")

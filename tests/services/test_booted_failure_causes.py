@@ -220,3 +220,33 @@ def test_a_syslog_message_whose_process_is_gone_before_journald_reads_it_is_quot
     wait_logged(units, f"Service failed: {name}")
     assert "no leases" not in units.head.journal(name)
     assert logged_field(units, name, "QUOTES") == ["no leases"]
+
+
+def test_a_rejected_reload_is_done_and_shows_only_its_own_errors(units: UnitFiles) -> None:
+    units.head.write(
+        "/run/rejects", "trap 'echo $(cat /run/verdict)' HUP; echo ready; while :; do sleep 900 & wait; done"
+    )
+    name = units.run("clusterware-rejects", "ExecStart=/bin/sh /run/rejects\nExecReload=/bin/kill -HUP $MAINPID")
+    wait_for(lambda: "ready" in units.head.journal(name), "its signal handler")
+    units.head.write("/run/verdict", "level=error msg=typo")
+    assert f"{name}: level=error msg=typo" in units.head.run("cw-headctl", "services", "reload", name).stdout
+    assert json.loads(ctl(units, "--json", "services", "reload", name))[0]["errors"] == {name: ["level=error msg=typo"]}
+    units.head.write("/run/verdict", "level=info msg=loaded")
+    assert "error" not in ctl(units, "services", "reload", name)
+    assert units.head.api("GET", f"/head/service/{name}?errors_since=soon").status == 422
+
+
+def test_a_silent_daemon_is_not_explained_by_its_other_commands(units: UnitFiles) -> None:
+    complain = "/bin/sh -c 'echo fatal: unrelated; sleep 0.3; exit 1'"
+    daemon = "/bin/sh -c 'until test -e /run/may-fail; do sleep 0.1; done; exit 1'"
+    name = units.run(
+        "clusterware-mute", f"ExecStartPre=-{complain}\nExecStart={daemon}\nExecReload={complain}", install=""
+    )
+    assert "unrelated" in ctl(units, "services", "reload", name)
+    let_end(units, name, "/run/may-fail")
+
+    wait_logged(units, f"Service failed: {name} exited with status 1. The journal shows no clear cause")
+    assert "services logs" not in units.wait_finding(name, "own log file")["todo"]
+    assert "own log file" in ctl(units, "services", "status", name)
+    shown = ctl(units, "services", "start", name)
+    assert ("own log file" in shown, "unrelated" in shown, "services logs" in shown) == (True, False, False), shown

@@ -11,13 +11,14 @@ from hypothesis import strategies as st
 from agent.services.journal import invocations as ids
 from agent.services.journal.evidence import MAX_LINE_LENGTH
 from agent.services.journal.excerpt import MAX_LINES, Excerpt, merge_excerpts, select_excerpt
+from agent.services.journal.logged_errors import select_errors
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.systemd.units import Unit
 from tests.services.daemons.faults import DAEMONS
 from tests.services.daemons.recording import parse_line, read_failures
 
 FAILURES = {(failure.daemon, failure.fault): failure for failure in read_failures()}
-MISQUOTED = {("slurmctld", "busy port"), ("ssh", "open permissions")}
+MISQUOTED = {("slurmctld", "busy port"), ("ssh", "open permissions"), ("mosquitto", "busy port")}
 EXITED = Unit("x.service", active_state="failed", result="exit-code", invocation_id="1")
 STARTED = f"0 6 systemd:{ids.STARTED} Started"
 STOPPING = f"500 6 systemd:{ids.STOPPING} Stopping"
@@ -54,6 +55,9 @@ def test_the_cause_of_a_real_failure_is_shown_and_quoted(name):
         ["cannot chdir", ">a.conf line 3: typo", "errors found"],
         [">dial failed", ">panic: no ID", "/src/main.go:3"],
         ['  File "a.py", line 3, in main', "    raise KeyError(1)", ">KeyError: 1"],
+        ["[ERROR] in worker", '  File "a.py", line 3, in f', '    die("Permission denied")', ">a.Halt: 1", "INFO bye"],
+        ['  File "a.py", line 3, in f', ">KeyError: 1", "During ...", '  File "a.py", line 5, in f', ">a.NoSetting"],
+        [">[warn] bind: Address already in use", "closing", "closed", ">fatal: no socket"],
         [">error: no peer", "bye"],
         ["no peer", ">fatal: no peer"],
         ["version 4", ">no leases"],
@@ -204,3 +208,66 @@ def test_only_root_can_add_a_message_under_a_name_of_the_unit():
     entries.append({"SYSLOG_IDENTIFIER": "systemd", "_PID": "1"})
     names = [f"SYSLOG_IDENTIFIER={name}" for name in ("x", "xd", "in.xd")]
     assert match_unassigned("x.service", entries) == ["_TRANSPORT=syslog", "_UID=0", *names]
+
+
+def by_process(pid, text, at=0):
+    return parse_line(f"{at} 6 stdout {text}") | {"_PID": str(pid)}
+
+
+def reload_by(pid, *, fails):
+    begin, exited, end = run(f"5 6 systemd:{ids.RELOADING} -", exit_at(7), f"8 6 systemd:{ids.RELOADED} -")
+    exits = [exited | {"COMMAND": "ExecReload"}] if fails else []
+    return [*run(STARTED), begin, by_process(pid, "[emerg] a.conf line 3", 6), *exits, end]
+
+
+@given(st.integers(9, 99_000), st.sampled_from([(True, {}), (True, {"1": 50}), (False, {"1": 50})]))
+def test_a_reload_command_is_not_blamed_for_a_later_exit(at, case):
+    fails, main_pids = case
+    entries = [*reload_by(60, fails=fails), by_process(50, "error: no peer", at), *run(exit_at(at))]
+    assert select_excerpt(EXITED, entries, 0, main_pids) == Excerpt(("error: no peer",), ("error: no peer",))
+
+
+@pytest.mark.parametrize("main_pids", [{}, {"1": 50}])
+def test_the_lines_of_a_reload_explain_its_own_failure_and_that_of_their_writer(main_pids):
+    assert select_excerpt(Unit("x.service", active_state="active"), reload_by(60, fails=True), 0, main_pids).quotes
+    assert select_excerpt(EXITED, reload_by(50, fails=False) + run(exit_at(2000)), 0, main_pids).quotes
+
+
+@pytest.mark.parametrize(
+    ("main_pids", "kind", "is_quoted"),
+    [({"1": 50}, "notify", False), ({"1": 50}, "forking", True), ({"2": 50}, "notify", True), ({"1": 32767}, "", True)],
+)
+def test_a_command_before_the_main_process_is_not_blamed(main_pids, kind, is_quoted):
+    entries = [*run(f"0 6 systemd:{ids.STARTING} -"), by_process(40, "rm: Permission denied"), *run(exit_at(9))]
+    assert bool(select_excerpt(replace(EXITED, type=kind), entries, 0, main_pids).quotes) == is_quoted
+
+
+def test_only_a_journal_without_a_cause_is_said_to_lack_one():
+    lacking = {name for name, failure in FAILURES.items() if select_excerpt(failure.unit, failure.entries).lacks_cause}
+    assert ("mosquitto", "busy port") in lacking
+    assert [name for name in lacking if FAILURES[name].cause or name[1] == "crash"] == []
+
+
+_PROMETHEUS = (
+    """ts=2026-12-31T16:31:13.614Z caller=main.go:932 level=error msg="Error reloading config" err="couldn't load """
+    r"configuration (--config.file=\"/etc/prometheus/prometheus.yml\"): parsing YAML file /etc/prometheus/"
+    r'prometheus.yml: yaml: unmarshal errors:\n  line 2: field scrape_confgs not found in type config.plain"'
+)
+
+
+@pytest.mark.parametrize(
+    ("source", "text", "is_error"),
+    [
+        ("6 stdout", _PROMETHEUS, True),
+        ("3 syslog", "bad hex constant at line 1 of /etc/dh", True),  # dnsmasq
+        ("4 syslog", "ignoring nameserver 127.0.0.1 - local interface", False),
+        ("6 stdout", "reload failed, keeping the old rules", True),
+        ("6 stdout", "7 zones, 0 failed, no error, see error.log", False),
+        ("6 stdout", "level=info cannot find a cache", False),
+        ("3 systemd", "Failed to set a limit", False),
+    ],
+)
+def test_the_errors_of_a_daemon_that_runs_on(source, text, is_error):
+    entries = run(STARTED, "1000 3 syslog of the run before", invocation="0")
+    entries += run(STARTED, "999 3 syslog before the action", f"1000 {source} {text}")
+    assert select_errors(entries, since=1) == ((text,) if is_error else ())

@@ -6,11 +6,12 @@ import asyncio
 
 import pytest
 
+from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import LastLines
 from agent.systemd.units import Unit
 
 NAME = "dhcpd.service"
-LINES = ("semicolon expected",)
+LINES = Excerpt(("semicolon expected",))
 
 
 class SlowJournal(LastLines):
@@ -31,7 +32,22 @@ class SlowJournal(LastLines):
 async def test_only_a_crash_loop_keeps_the_lines_of_its_last_run(restarts, is_kept):
     journal = SlowJournal()
     assert await journal.of_last_runs([Unit(NAME, since=1)]) == {NAME: LINES}
-    waiting = asyncio.create_task(journal.of_last_runs([Unit(NAME, since=2, restarts=restarts)]))
+    assert (await ask_while_reading(journal, Unit(NAME, since=2, restarts=restarts)) == LINES) == is_kept
+
+
+async def ask_while_reading(journal, unit):
+    waiting = asyncio.create_task(journal.of_last_runs([unit]))
     await journal.is_reading.wait()
     await journal.of_last_runs([])  # This cancels the read, but must not cancel the caller that waits for it.
-    assert (await waiting == {NAME: LINES}) == is_kept
+    return (await waiting)[NAME]
+
+
+@pytest.mark.parametrize("logged_run", ["last", "earlier"])
+async def test_a_failed_service_has_the_logged_lines_of_its_last_run_or_none(logged_run):
+    journal = SlowJournal()
+    await journal.of_last_runs([Unit(NAME, since=1)])
+    logged = Excerpt(("no subnet",))
+    journal.note_logged(Unit(NAME, since=2, invocation_id=logged_run), logged)
+    failed = Unit(NAME, active_state="failed", since=3, restarts=3, invocation_id="last")
+    shown = await ask_while_reading(journal, failed)
+    assert shown == logged if logged_run == "last" else not shown.is_read

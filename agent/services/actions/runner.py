@@ -17,6 +17,7 @@ from agent.base.wire import steps_of
 from agent.services.actions import messages
 from agent.services.actions.affected_units import AffectedUnits, PropagationResult, find_affected, wait_for_affected
 from agent.services.actions.enablement import UnitFileActions
+from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.state.failure_cause import describe_cause
@@ -84,7 +85,7 @@ class ActionRunner:
             return ActionResult(action, ActionStatus.SKIPPED, f"because {failed.action} was not done", 0.0)
         started_at = self._clock.monotonic()
         before = await self._observe(action, unit)
-        began = self._clock.now().timestamp()  # The journal has wall-clock times.
+        began = self._clock.now()  # The journal has wall-clock times.
         try:
             verdict = await self._run(action, unit, timeout, replace=replace)
             has_run = True
@@ -97,12 +98,21 @@ class ActionRunner:
         own_status = ActionStatus.DONE if verdict.culprits else status
         after = await self._observe(action, unit)
         changed = _has_changed(action, own_status, before, after)
-        journal: tuple[str, ...] = ()
+        excerpt = Excerpt()
         # Nobody reads the result of a restart by the agent, which is the only one without `replace`.
         if has_run and replace and (changed or status is not ActionStatus.DONE):
-            journal = await self._read_journal(action, verdict, unit, began)
+            excerpt = await self._read_journal(action, verdict, unit, began.timestamp())
         result = ActionResult(
-            action, status, str(detail) or None, took, changed, journal, steps_of(detail), verdict.affected
+            action,
+            status,
+            str(detail) or None,
+            took,
+            changed,
+            excerpt.lines,
+            steps_of(detail),
+            verdict.affected,
+            journal_lacks_cause=excerpt.lacks_cause,
+            began=began.isoformat(timespec="microseconds").replace("+00:00", "Z"),
         )
         self.result_counts[action, status] += 1
         fields = {
@@ -114,7 +124,7 @@ class ActionRunner:
         if status is ActionStatus.DONE:
             log.info("Service action", unit=unit, **fields)
         else:
-            log.warning("Service action", unit=unit, **fields, journal=journal or None)
+            log.warning("Service action", unit=unit, **fields, journal=excerpt.lines or None)
         return result
 
     def _judge_error(self, err: AgentError, unit: str) -> _Verdict:
@@ -131,12 +141,12 @@ class ActionRunner:
             case _:
                 return _Verdict(ActionStatus.FAILED, messages.describe_error(err, self._find(unit)))
 
-    async def _read_journal(self, action: ServiceAction, verdict: _Verdict, unit: str, began: float) -> tuple[str, ...]:
+    async def _read_journal(self, action: ServiceAction, verdict: _Verdict, unit: str, began: float) -> Excerpt:
         """If a job has failed, return the lines since `began` of its unit and of the other units at fault."""
         now = self._find(unit)
         has_failed = verdict.status in (ActionStatus.FAILED, ActionStatus.TIMEOUT)
         if action not in _JOB_TYPES or not (has_failed or _has_crashed(now)):
-            return ()
+            return Excerpt()
         others = verdict.culprits or (await self._details(unit)).missing_requirements
         units = [now or Unit(unit)]
         for name in others:

@@ -36,6 +36,7 @@ class Evidence(IntEnum):
     ERROR = 3
     DETAIL = 4
     ERROR_WITH_DETAIL = 5
+    EXCEPTION = 6
 
 
 class Line(NamedTuple):
@@ -67,9 +68,11 @@ _ERROR_WORDS = re.compile(
     r"(?i)error|exception|fail|fatal|cannot|can't|could not|unable|denied|invalid|no such|unknown|unrecognized"
 )
 """The last resort, for a program that gives its lines no level."""
+_PYTHON_FRAME = re.compile(r'File ".*", line \d+(?:, in \S+)?$')
+_PYTHON_EXCEPTION = re.compile(r"[A-Za-z_][\w.<>]*(?::(?: |$)|$)")
 
 
-def rate_lines(entries: Iterable[Entry]) -> list[Line]:
+def rate_lines(entries: Iterable[Entry], max_length: int = MAX_LINE_LENGTH) -> list[Line]:
     """Return the lines of entries that are not blank."""
     lines = [
         (raw, entry)
@@ -77,11 +80,24 @@ def rate_lines(entries: Iterable[Entry]) -> list[Line]:
         for raw in strip_colours(entry["MESSAGE"]).expandtabs(1).splitlines()
         if raw.strip()
     ]
-    return [_rate(raw, entry) for raw, entry in lines[-_MAX_LINES:]]
+    rated = []
+    in_traceback: set[str | None] = set()  # By PID: the lines of several workers can alternate.
+    for raw, entry in lines[-_MAX_LINES:]:
+        line = _rate(raw, entry, max_length)
+        pid = entry.get("_PID")
+        if _PYTHON_FRAME.match(line.text) or (pid in in_traceback and raw[0].isspace()):
+            in_traceback.add(pid)
+            line = line._replace(severity=Severity.INFO, evidence=Evidence.NONE)  # Source code, whatever it says.
+        elif pid in in_traceback:
+            in_traceback.remove(pid)
+            if _PYTHON_EXCEPTION.match(line.text) and line.severity is not Severity.WARNING:
+                line = line._replace(severity=max(line.severity, Severity.ERROR), evidence=Evidence.EXCEPTION)
+        rated.append(line)
+    return rated
 
 
-def _rate(raw: str, entry: Entry) -> Line:
-    text = "".join(char if char.isprintable() else "?" for char in raw.strip()[:MAX_LINE_LENGTH])
+def _rate(raw: str, entry: Entry, max_length: int) -> Line:
+    text = "".join(char if char.isprintable() else "?" for char in raw.strip()[:max_length])
     severity = _find_severity(text, entry)
     return Line(text, time_of(entry), severity, _find_evidence(text, severity, is_indented=raw[0].isspace()))
 

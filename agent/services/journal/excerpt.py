@@ -7,10 +7,11 @@ with the strongest evidence is quoted: later errors tend to be its consequences.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, pairwise
 from typing import NamedTuple
 
+from agent.services.journal.control_processes import select_daemon_output
 from agent.services.journal.evidence import Evidence, Line, Severity, rate_lines
 from agent.services.journal.invocations import (
     Entry,
@@ -33,6 +34,8 @@ _PAUSE = 1.0
 _ROUTINE_LINES = 5
 """So many ordinary lines after an error and a pause show that the program went on working."""
 _NOT_READY_RESULTS = ("protocol", "timeout")
+_NEGATION = re.compile(r"(?i)\b(?:no|not|missing|bad|wrong|refused|in use)\b")
+"""Too common to select a line by, but last words with it are more than a report of progress."""
 _PID_FILE_ERROR = re.compile(r"PID file|New main PID")
 """systemd logs these without a MESSAGE_ID, with the priority `info`, and also for a PID file that only comes late."""
 
@@ -43,12 +46,23 @@ class Excerpt(NamedTuple):
     lines: tuple[str, ...] = ()
     quotes: tuple[str, ...] = ()
     """At most two of the lines, which most likely have the cause."""
+    lacks_cause: bool = False
+    """The program has failed by itself, and none of its lines looks like the reason."""
+    is_read: bool = True
+    """If false, the only line says why the journal was not read."""
 
 
-def select_excerpt(unit: Unit, entries: Sequence[Entry], since: float = 0.0) -> Excerpt:
-    """Explain the failure of a unit from its last entries. Those before `since` only tell which lines are harmless."""
+def select_excerpt(
+    unit: Unit, entries: Sequence[Entry], since: float = 0.0, main_pids: Mapping[str, int] | None = None
+) -> Excerpt:
+    """Explain the failure of a unit from its last entries. Those before `since` only tell which lines are harmless.
+
+    `main_pids` has the known main processes, by invocation ID.
+    """
     run = select_invocation(unit, entries, since)
-    output = rate_lines(run.output) if unit.result != NOT_STARTED else []
+    main_pid = main_pids.get(run.invocation_id, 0) if main_pids else 0
+    written = select_daemon_output(run, main_pid, is_forking=unit.type == "forking")
+    output = rate_lines(written) if unit.result != NOT_STARTED else []
     of_systemd = list(filter(is_of_systemd, run.entries))
     # systemd's lines with a MESSAGE_ID only repeat the result.
     remarks = rate_lines(entry for entry in of_systemd if "MESSAGE_ID" not in entry)
@@ -59,15 +73,18 @@ def select_excerpt(unit: Unit, entries: Sequence[Entry], since: float = 0.0) -> 
         suspects = [line for line in remarks if line in output and line.evidence > Evidence.WORDING]
         suspects = suspects[:1] if unit.result == NOT_STARTED else []
     quotes = _select_quotes(unit, suspects)
+    has_cause = any(line.evidence or _NEGATION.search(line.text) for line in quotes)
     if unit.result in _NOT_READY_RESULTS:
         complaints = [line for line in remarks if _PID_FILE_ERROR.search(line.text)][-1:]
+        has_cause = has_cause or bool(complaints)
         output += complaints
         quotes = quotes[: 2 - len(complaints)] + complaints
     errors = sorted((line for line in suspects if line.evidence), key=lambda line: -line.evidence)
     if all(line.evidence < Evidence.ERROR for line in errors):  # The reader must judge, and needs more context.
         errors += reversed(suspects)
     lines = _limit(_texts(output), _texts([*quotes, *output[-_END_LINES:], *errors]))
-    return Excerpt(lines, tuple(line for line in lines if line in _texts(quotes)))
+    quoted = tuple(line for line in lines if line in _texts(quotes))
+    return Excerpt(lines, quoted, lacks_cause=not has_cause and _has_failed_by_itself(unit, run))
 
 
 def merge_excerpts(excerpts: Sequence[Excerpt]) -> tuple[str, ...]:
@@ -125,6 +142,15 @@ def _was_killed(unit: Unit) -> bool:
     return unit.result in ("watchdog", "oom-kill")
 
 
+def _has_failed_by_itself(unit: Unit, run: Invocation) -> bool:
+    """Return whether only the program can know the cause. A signal from outside is a cause already."""
+    if unit.result in _NOT_READY_RESULTS or unit.main_exit == "signal ABRT":
+        return bool(run.entries) and not _was_killed(unit)
+    # In a crash loop, the unit's result is that of the next run.
+    exited = run.exit
+    return exited is not None and (unit.result == "exit-code" or exited.get("EXIT_CODE") == "exited")
+
+
 def _select_quotes(unit: Unit, lines: list[Line]) -> list[Line]:
     if _was_killed(unit):
         lines = [line for line in lines if line.severity is Severity.FATAL and unit.main_exit != "signal KILL"]
@@ -149,6 +175,10 @@ def _select_second(lines: list[Line], best: Line, final: Line) -> Line | None:
     index = lines.index(best)
     if best.text.endswith(":") and best != lines[-1]:
         return lines[index + 1]
+    if best.severity is Severity.FATAL and best.evidence is Evidence.ERROR:  # A verdict, often after some cleanup.
+        for line in reversed(lines[:index]):
+            if line.evidence is Evidence.WARNING_WITH_DETAIL and line.time >= best.time - _MAX_AGE:
+                return line
     # An error that is passed up the stack is logged again with the same ending.
     is_repeat = final.text.rpartition(": ")[2] == best.text.rpartition(": ")[2]
     if not is_repeat and (final.evidence >= Evidence.ERROR or final.time > best.time + _PAUSE):

@@ -18,6 +18,7 @@ from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
 from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import START_SLACK, LastLines
+from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.restart.incidents import Incident, Incidents, Starter
 from agent.services.restart.restarter import Restarter
 from agent.services.state.advice import advise_reading, advise_restart_always
@@ -114,6 +115,7 @@ class ExitLog:
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Note the start or the end of a run. The listener to systemd calls this, so it does no I/O."""
+        self._last_lines.note_main_pid(unit)
         if old is None:
             start = None if has_failed_result(unit) else _start_of(unit)
             self._runs[unit.name] = _Run(start, unit.restarts)
@@ -159,6 +161,7 @@ class ExitLog:
     def forget(self, name: str) -> None:
         """Forget a unit that no longer exists. An exit that waits is still logged."""
         self._runs.pop(name, None)
+        self._last_lines.forget(name)
 
     async def run(self) -> None:
         """Log the exits until cancelled."""
@@ -214,6 +217,8 @@ class ExitLog:
         has_one_cause = incident is not None and incident.has_one_cause
         if ended is not first:
             cause = await self._read_cause(ended)
+        if name in self._runs:
+            self._last_lines.note_logged(ended.unit, cause.excerpt)
         self._log(ended, cause, total, has_one_cause=has_one_cause)
 
     def _log(self, ended: _Exit, cause: _Cause, total: int, *, has_one_cause: bool) -> None:
@@ -237,7 +242,8 @@ class ExitLog:
         if ended.is_requested:
             log.info("Service failed to stop cleanly", **fields, result=unit.result)
         elif has_failed_result(unit):
-            log.warning("Service failed", **fields, result=unit.result, todo=Worded(advise_reading(unit.name)))
+            todo = NO_CAUSE if cause.excerpt.lacks_cause else advise_reading(unit.name)
+            log.warning("Service failed", **fields, result=unit.result, todo=Worded(todo))
         elif not run.has_successor and self._is_missed(unit.name):
             log.warning("Service exited", **fields, todo=Worded(advise_restart_always(unit.name)))
         else:

@@ -11,13 +11,23 @@ from agent.systemd.units import Unit
 
 Entry = Mapping[str, str]
 
-ENTRY_FIELDS = ("MESSAGE_ID", "INVOCATION_ID", "USER_INVOCATION_ID", "_SYSTEMD_INVOCATION_ID", "_TRANSPORT")
+ENTRY_FIELDS = (
+    "MESSAGE_ID",
+    "INVOCATION_ID",
+    "USER_INVOCATION_ID",
+    "_SYSTEMD_INVOCATION_ID",
+    "_TRANSPORT",
+    "_STREAM_ID",
+    "COMMAND",
+    "EXIT_CODE",
+)
 """The fields that the search for a cause needs, beside those that `services logs` shows."""
 
 # MESSAGE_IDs from systemd's catalog. The texts differ between versions and settings.
 STARTING = "7d4958e842da4a758f6c1cdc7b36dcc5"
 STARTED = "39f53479d3a045ac8e11786248231fbf"
 RELOADING = "d34d037fff1847e6ae669a370e694725"
+RELOADED = "7b05ebc668384222baa8881179cfda54"
 STOPPING = "de5b426a63be47a7b6ac3eaac82e2f6f"
 PROCESS_EXITED = "98e322203f7a4ed290d09fe03c09fe15"
 UNIT_FAILED = "d9b373ed55a64feb8242e02dbe79a49c"
@@ -37,6 +47,11 @@ def is_of_systemd(entry: Entry) -> bool:
     return entry.get("_PID") == "1" or "USER_INVOCATION_ID" in entry or entry.get("MESSAGE_ID") == CORE_DUMPED
 
 
+def is_reload_exit(entry: Entry) -> bool:
+    """Return whether an entry is about the exit of a reload command. All processes have the same MESSAGE_ID."""
+    return entry.get("MESSAGE_ID") == PROCESS_EXITED and entry.get("COMMAND", "").startswith("ExecReload")
+
+
 @dataclass(slots=True)
 class Invocation:
     """The entries of one run."""
@@ -54,9 +69,22 @@ class Invocation:
         return self.find(STARTING) is not None and self.find(STARTED) is None
 
     @property
+    def invocation_id(self) -> str:
+        """Its ID. Empty if systemd has logged none."""
+        return next(filter(None, map(_announced_id, self.entries)), "")
+
+    @property
+    def exit(self) -> Entry | None:
+        """The entry about the exit that has ended it. It outlives a reload, and the commands of a good start."""
+        started = self.find(STARTED)
+        later = self.entries[self.entries.index(started) :] if started else self.entries
+        exits = (entry for entry in later if entry.get("MESSAGE_ID") == PROCESS_EXITED)
+        return next((entry for entry in exits if not is_reload_exit(entry)), None)
+
+    @property
     def ended_at(self) -> float:
         """When its process exited, or else the time of its last entry."""
-        if exited := self.find(PROCESS_EXITED):
+        if exited := self.exit:
             return time_of(exited)
         return max(map(time_of, self.entries), default=0.0)
 

@@ -10,10 +10,11 @@ from typing import NamedTuple
 from agent.base.errors import AgentError
 from agent.services.journal.excerpt import Excerpt, merge_excerpts, select_excerpt
 from agent.services.journal.invocations import Entry, select_invocation
+from agent.services.journal.logged_errors import select_errors
 from agent.services.journal.reader import read_entries, read_matching
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
-from agent.services.state.unit_status import awaits_auto_restart
+from agent.services.state.unit_status import awaits_auto_restart, is_between_runs
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
@@ -30,28 +31,44 @@ _DOCTOR_TIMEOUT = 1.0
 """Seconds for which the doctor waits for lines."""
 _MAX_CACHE_AGE = 10.0
 """Seconds after which the lines for the doctor are read again."""
-_NOT_READ = "(its journal has not been read yet)"
+_NOT_READ = Excerpt(("(its journal has not been read yet)",), is_read=False)
+
+
+class _Reading(NamedTuple):
+    """An excerpt, and the state of the unit that it explains."""
+
+    unit: Unit
+    excerpt: Excerpt
+
+    def is_of_run(self, now: Unit) -> bool:
+        """Return whether it is about the same failure. The wait for a restart can end without another run."""
+        has_same_id = bool(now.invocation_id) and now.invocation_id == self.unit.invocation_id
+        return now.since == self.unit.since or (has_same_id and is_between_runs(now) and is_between_runs(self.unit))
+
+    def is_of_loop(self, now: Unit) -> bool:
+        """Return whether it is about a recent run of a crash loop that still goes on."""
+        is_recent = now.since - self.unit.since <= CRASH_LOOP_WINDOW * 1e6
+        return is_recent and now.active_state != "failed" and now.restarts >= max(self.unit.restarts, 1)
 
 
 class _CachedRead(NamedTuple):
     """A read of a unit's lines for the doctor. It may still run."""
 
-    since: int
-    """`Unit.since` when the read began."""
+    unit: Unit
     began: float
     """In the time of the event loop."""
-    task: asyncio.Task[tuple[str, ...]]
-    earlier_lines: tuple[str, ...] = (_NOT_READ,)
+    task: asyncio.Task[Excerpt]
+    earlier: _Reading | None
 
     @property
-    def lines(self) -> tuple[str, ...]:
-        """The result, or until then that of the last read for the same failure."""
+    def reading(self) -> _Reading | None:
+        """The result, or until then that of the last read."""
         has_result = self.task.done() and not self.task.cancelled()  # Another call cancels it if the unit recovers.
-        return self.task.result() if has_result else self.earlier_lines
+        return _Reading(self.unit, self.task.result()) if has_result else self.earlier
 
     def is_stale(self, unit: Unit, now: float) -> bool:
         """Return whether to read again. A read that still runs is never repeated."""
-        return self.task.done() and (self.since != unit.since or now - self.began > _MAX_CACHE_AGE)
+        return self.task.done() and (self.unit.since != unit.since or now - self.began > _MAX_CACHE_AGE)
 
 
 class LastLines:
@@ -62,6 +79,32 @@ class LastLines:
         self._user_units = user_units
         self._slots = asyncio.Semaphore(2)
         self._reads: dict[str, _CachedRead] = {}
+        self._logged: dict[str, _Reading] = {}
+        self._main_pids: dict[str, dict[str, int]] = {}
+
+    def note_main_pid(self, unit: Unit) -> None:
+        """Remember the main processes of a unit's last two runs. The journal does not name them."""
+        known = self._main_pids.get(unit.name, {})
+        if unit.main_pid and unit.invocation_id not in ("", *known) and not is_between_runs(unit):
+            self._main_pids[unit.name] = dict([*known.items(), (unit.invocation_id, unit.main_pid)][-2:])
+
+    def note_logged(self, unit: Unit, excerpt: Excerpt) -> None:
+        """Remember what the agent logs about an exit, so that the doctor has it even if the journal is slow."""
+        self._logged[unit.name] = _Reading(unit, excerpt)
+
+    def forget(self, name: str) -> None:
+        """Forget a unit that no longer exists."""
+        self._logged.pop(name, None)
+        self._main_pids.pop(name, None)
+
+    async def read_errors(self, name: str, since: float) -> tuple[str, ...] | None:
+        """Return the errors that a unit has logged since a time. None if the journal cannot be read."""
+        try:
+            async with asyncio.timeout(_READ_TIMEOUT), self._slots:
+                entries = await read_entries([name], _READ_LINES, user_units=self._user_units)
+        except (AgentError, TimeoutError):
+            return None
+        return await asyncio.to_thread(select_errors, entries, since)
 
     async def after_exit(self, unit: Unit, start: float | None) -> Excerpt:
         """Explain a run that has just ended. `start` is in seconds since 1970, or None for a run that ended earlier."""
@@ -69,11 +112,12 @@ class LastLines:
             return await self._read(unit, await self._find_start(unit), (0.0,))
         return await self._read(unit, start, _WRITE_DELAYS)
 
-    async def after_action(self, units: Sequence[Unit], start: float) -> tuple[str, ...]:
+    async def after_action(self, units: Sequence[Unit], start: float) -> Excerpt:
         """Return the lines of the units for which an action has failed."""
-        return merge_excerpts(await asyncio.gather(*(self.after_exit(unit, start) for unit in units[:_MAX_UNITS])))
+        excerpts = await asyncio.gather(*(self.after_exit(unit, start) for unit in units[:_MAX_UNITS]))
+        return Excerpt(merge_excerpts(excerpts), lacks_cause=all(excerpt.lacks_cause for excerpt in excerpts))
 
-    async def of_last_runs(self, units: Sequence[Unit]) -> dict[str, tuple[str, ...]]:
+    async def of_last_runs(self, units: Sequence[Unit]) -> dict[str, Excerpt]:
         """Return the lines of each unit. A read that takes long continues, and the next call has its result."""
         now = asyncio.get_running_loop().time()
         earlier = self._reads
@@ -88,18 +132,24 @@ class LastLines:
         reads = dict(self._reads)
         if reads:
             await asyncio.wait([read.task for read in reads.values()], timeout=_DOCTOR_TIMEOUT)
-        return {name: read.lines for name, read in reads.items()}
+        return {unit.name: self._select_known(unit, reads[unit.name].reading) for unit in units}
+
+    def _select_known(self, unit: Unit, latest: _Reading | None) -> Excerpt:
+        """Return the best excerpt for the present failure of a unit: that of the latest read, or the logged one."""
+        readings = [reading for reading in (latest, self._logged.get(unit.name)) if reading]
+        found = [reading for reading in readings if reading.is_of_run(unit)]
+        if not found:  # A crash loop can be faster than the journal, so that no read is ever of its last run.
+            newest = sorted(readings, key=lambda reading: reading.unit.since)[-1:]
+            found = [reading for reading in newest if reading.is_of_loop(unit)]
+        return max((reading.excerpt for reading in found), key=lambda excerpt: excerpt.is_read, default=_NOT_READ)
 
     def _begin_read(self, unit: Unit, now: float, last: _CachedRead | None) -> _CachedRead:
-        task = asyncio.create_task(self.of_last_run(unit))
-        # In a crash loop each call begins a read, so with a slow journal none would ever have a result.
-        if last and not last.task.exception() and (last.since == unit.since or unit.restarts):
-            return _CachedRead(unit.since, now, task, last.lines)
-        return _CachedRead(unit.since, now, task)
+        earlier = last.reading if last and not last.task.exception() else None
+        return _CachedRead(unit, now, asyncio.create_task(self.of_last_run(unit)), earlier)
 
-    async def of_last_run(self, unit: Unit) -> tuple[str, ...]:
+    async def of_last_run(self, unit: Unit) -> Excerpt:
         """Return what a unit has written since its last start."""
-        return (await self.after_exit(unit, None)).lines
+        return self._select_known(unit, _Reading(unit, await self.after_exit(unit, None)))
 
     async def _find_start(self, unit: Unit) -> float:
         start = 0.0
@@ -128,9 +178,11 @@ class LastLines:
                 async with asyncio.timeout(_READ_TIMEOUT), self._slots:
                     entries = await self._read_entries(unit, start)
             except AgentError as err:
-                return Excerpt((f"(its journal cannot be read: {err.reason})",))
+                return Excerpt((f"(its journal cannot be read: {err.reason})",), is_read=False)
             except TimeoutError:
-                return Excerpt((f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",))
+                return Excerpt(
+                    (f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",), is_read=False
+                )
             if select_invocation(unit, entries, start).output:
                 break
-        return await asyncio.to_thread(select_excerpt, unit, entries, start)
+        return await asyncio.to_thread(select_excerpt, unit, entries, start, self._main_pids.get(unit.name))

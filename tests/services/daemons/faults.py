@@ -49,6 +49,12 @@ systemctl start munge
 _NAMED_SETUP = """
 echo 'options { directory "/var/cache/bind"; recursion no; dnssec-validation no; notify no; };' > /etc/bind/named.conf
 """
+_GUNICORN_SETUP = """
+mkdir -p /srv/portal; echo '{}' > /srv/portal/settings.json
+printf '%s\n' 'import json' 'settings = json.load(open("settings.json"))' 'app = print' > /srv/portal/portal.py
+printf '%s\n' [Service] Type=notify User=www-data WorkingDirectory=/srv/portal KillMode=mixed \
+    'ExecStart=gunicorn -w 2 -b 127.0.0.1:8000 portal:app' > /etc/systemd/system/gunicorn.service
+"""
 
 DAEMONS = (
     Daemon(
@@ -201,5 +207,31 @@ DAEMONS = (
             CRASH: ":",
         },
         _NAMED_SETUP,
+    ),
+    Daemon(
+        "gunicorn",
+        "/srv/portal",
+        {
+            "missing key": """echo 'settings["database_url"]' >> /srv/portal/portal.py""",
+            "missing module": "echo 'import site_ldap' >> /srv/portal/portal.py",
+            "wrong permissions": "chmod 600 /srv/portal/settings.json",
+        },
+        _GUNICORN_SETUP,
+    ),
+    Daemon(
+        "squid",
+        "/etc/squid",
+        {
+            "unknown list": "echo 'http_access allow nodes' >> /etc/squid/conf.d/site.conf",
+            "busy port": "hold Stream 3128",
+            "missing directory": "echo 'cache_dir ufs /srv/cache 100 2 2' >> /etc/squid/conf.d/site.conf",
+        },
+        "printf 'shutdown_lifetime 0 seconds\npinger_enable off\n' > /etc/squid/conf.d/site.conf",
+    ),
+    Daemon(
+        "mosquitto",  # It logs to its own file.
+        "/etc/mosquitto",
+        {"busy port": "hold Stream 127.0.0.1:1883"},
+        "echo 'listener 1883 127.0.0.1' > /etc/mosquitto/conf.d/site.conf",
     ),
 )

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from agent.base.advice import Message, ctl, operands
 from agent.ctl.commands.services.results import ActionReport
 from agent.ctl.display.blocks import Block, Extra, Prose, Table, Verbatim
+from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.wire import ActionResult, ServiceResult
 
 
@@ -26,8 +27,22 @@ def action_report(report: ActionReport) -> Iterator[Block]:
             yield f"{name} was started, and is down again."
     for service, step in report.steps:
         yield from (Verbatim(f"{service.name}: {line}") for line in step.journal)
-    if names := _select_journals(report):
+    yield from logged_errors(report.errors, report.action)
+    names = _select_journals(report)
+    for service, step in report.steps:
+        if step.journal_lacks_cause and service.name in names:
+            names.remove(service.name)
+            yield Message("For {}, {}.", service.name, NO_CAUSE)
+    if names:
         yield advise_logs(names)
+
+
+def logged_errors(errors: Mapping[str, Sequence[str]], action: str, where: str = "") -> Iterator[Block]:
+    """Render the errors of services that have not ended. `where` follows each name."""
+    for name, lines in errors.items():
+        consequence = ", and may not use its new configuration" if action == "reload" else ""
+        yield f"{name}{where} has logged errors{consequence}:"
+        yield from (Verbatim(f"{name}: {line}") for line in lines)
 
 
 def _select_journals(report: ActionReport) -> list[str]:

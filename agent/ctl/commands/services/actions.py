@@ -51,7 +51,8 @@ def run_action(arguments: Arguments) -> Result[ActionReport]:
     # Not `to_results`: it assumes that an agent of 0.2 has changed every service, and all would be watched.
     settled = wait_to_settle(agent, reply.data, restarts_before, arguments.settle)
     raw_results = [settled.update_result(raw) for raw in reply.raw_data]
-    report = ActionReport(action, to_results(raw_results), settled.ended)
+    errors = {name: lines for found in settled.errors.values() for name, lines in found.items()}
+    report = ActionReport(action, to_results(raw_results), settled.ended, errors)
     changed = any(step.changed for _, step in report.steps)
     return Result(report, views.action_report, json=raw_results, exit_status=_decide_status(report), changed=changed)
 

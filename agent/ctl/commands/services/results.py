@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, field
 
@@ -44,6 +44,8 @@ class ActionReport(Struct, frozen=True):
     services: Sequence[ServiceResult]
     ended: Sequence[str]
     """The services that ended soon after systemd had reported success."""
+    errors: Mapping[str, Sequence[str]] = {}
+    """The errors that the other services have logged meanwhile."""
 
     @property
     def steps(self) -> list[tuple[ServiceResult, ActionResult]]:

@@ -15,9 +15,10 @@ from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_decoding import ReceivedRow, to_details
 from agent.ctl.client.service_lookup import list_rows
+from agent.ctl.commands.services.logged_errors import LoggedErrors, request_errors
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
-from agent.services.wire import SHOW_SERVICE, ServiceResult
+from agent.services.wire import SHOW_SERVICE, ServiceDetails, ServiceResult
 
 _WATCHED_ACTIONS = ("start", "restart", "reload")
 _PRESENT_FIELDS = ("status", "state", "reason", "command", "reason_steps", "command_steps")
@@ -32,10 +33,12 @@ class SettledServices(Struct, frozen=True):
     """The present rows of the watched services."""
     ended: Sequence[str] = ()
     """Those that have ended, including services to which systemd passed the action on."""
-    journals: Mapping[str, Sequence[str]] = {}
-    """The last lines of programs that have ended."""
+    details: Mapping[str, ServiceDetails] = {}
+    """The details of the services that have ended, for their last lines."""
     reached: Mapping[str, Sequence[str]] = {}
     """For each watched service: itself, and the others that its action has affected."""
+    errors: Mapping[str, LoggedErrors] = {}
+    """For each watched service: what those of them that have not ended have logged."""
 
     def update_result(self, raw: dict[str, Any]) -> dict[str, Any]:
         """Return an undecoded `ServiceResult` with what has happened since the agent sent it."""
@@ -45,9 +48,14 @@ class SettledServices(Struct, frozen=True):
             updated |= {field: row.raw[field] for field in _PRESENT_FIELDS if field in row.raw}
         if ended := [service for service in self.reached.get(name, ()) if service in self.ended]:
             updated.update(ended=ended)
-        if name in self.journals:
+        if errors := self.errors.get(name):
+            updated.update(errors=errors)
+        if details := self.details.get(name):
             *earlier, last = raw["actions"]
-            updated.update(actions=[*earlier, {**last, "journal": list(self.journals[name])}])
+            last = {**last, "journal": list(details.journal)}
+            if details.journal_lacks_cause:
+                last.update(journal_lacks_cause=True)
+            updated.update(actions=[*earlier, last])
         return updated
 
 
@@ -74,7 +82,8 @@ def wait_to_settle(
     return SettledServices(
         rows={row.name: row for row in rows if row.name in watched},
         ended=ended,
-        journals=_request_last_lines(agent, [service.name for service in results if service.name in ended]),
+        errors={name: request_errors(agent, service, ended) for name, service in watched.items()},
+        details=_request_details(agent, [service.name for service in results if service.name in ended]),
         reached={name: (name, *service.actions[-1].affected) for name, service in watched.items()},
     )
 
@@ -95,10 +104,10 @@ def _has_ended(row: ReceivedRow, restarts_before: int, *, was_up: bool) -> bool:
     return was_started_again or has_stopped or service.state in ("failed", "crashing", "no-process")
 
 
-def _request_last_lines(agent: AgentEndpoint, names: Sequence[str]) -> dict[str, tuple[str, ...]]:
-    journals = {}
+def _request_details(agent: AgentEndpoint, names: Sequence[str]) -> dict[str, ServiceDetails]:
+    details = {}
     for name in names:
         with suppress(CliError):
             reply = request(agent, SHOW_SERVICE.at(name), doing="read its last lines")
-            journals[name] = to_details(reply.raw_data).journal
-    return journals
+            details[name] = to_details(reply.raw_data)
+    return details

@@ -11,6 +11,7 @@ from agent.ctl.client.service_decoding import ReceivedDetails, ReceivedRow
 from agent.ctl.commands.services.results import JournalEntry, ServiceEvent, ServiceStatus
 from agent.ctl.display.blocks import Block, Extra, Labelled, Line, Table, Variant, Verbatim, age
 from agent.ctl.display.formats import capitalize, sanitize
+from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.wire import Service, ServiceDetails
 
 _NO_SERVICES = "This head has no services."
@@ -112,6 +113,8 @@ def _describe_recovery(details: ServiceDetails) -> Iterator[Line]:
     if details.journal:
         yield _row("last lines", details.journal[0])
         yield from (_row("", line) for line in details.journal[1:])
+    if details.journal_lacks_cause:
+        yield _row("hint", NO_CAUSE)
     if next_command := details.service.next_command:
         yield Variant(_row("next", next_command), "  next", Labelled("    ", next_command))
 

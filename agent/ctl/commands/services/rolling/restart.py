@@ -6,6 +6,7 @@ from agent.base.advice import Message
 from agent.ctl.client.api import request
 from agent.ctl.client.service_decoding import to_results
 from agent.ctl.client.voter_wait import wait_for_other_voters
+from agent.ctl.commands.services.logged_errors import request_errors
 from agent.ctl.commands.services.rolling import views
 from agent.ctl.commands.services.rolling.plan import plan_restart
 from agent.ctl.commands.services.rolling.readiness import ReadinessWatch
@@ -74,7 +75,8 @@ class _Restarter:
         before = head.plan.services.before
         restarted = []
         notes = []
-        for service in self._request_restart(head):
+        results = self._request_restart(head)
+        for service in results:
             step = service.actions[0]
             note = Message("{}: {}", service.name, step.explanation or step.result)
             if _has_failed(service, before.get(service.name)):
@@ -90,6 +92,9 @@ class _Restarter:
             return
         self._watches[head.plan.uid] = ReadinessWatch(head.plan.agent, {name: before.get(name) for name in restarted})
         self._wait_until_ready(head, self._settle)
+        for service in results:
+            if head.state is RestartState.READY and service.name in restarted:
+                head.errors |= request_errors(head.plan.agent, service)
 
     def _request_restart(self, head: HeadRestart) -> list[ServiceResult]:
         plan = head.plan

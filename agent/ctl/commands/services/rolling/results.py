@@ -83,6 +83,8 @@ class HeadRestart(Struct):
     failed_service: str | None = None
     journal: Sequence[str] = ()
     """The last lines of that service."""
+    errors: dict[str, tuple[str, ...]] = {}
+    """The errors that services have logged, although they became ready."""
 
     def fail(self, detail: Text, service: str | None = None, journal: Sequence[str] = ()) -> None:
         """Record a failure, with the service that caused it if that is known."""

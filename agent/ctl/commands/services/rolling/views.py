@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from agent.base.advice import Message
 from agent.base.remote_advice import direct_to_head
-from agent.ctl.commands.services.action_views import advise_logs
+from agent.ctl.commands.services.action_views import advise_logs, logged_errors
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim
 
@@ -31,6 +31,8 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
         for head in outcome.heads
     ]
     yield Table(("head", "result", Prose("detail")), rows)
+    for head in outcome.heads:
+        yield from logged_errors(head.errors, "restart", f" on {head.plan.label}")
     failed = outcome.first_failed
     if failed is None:
         return
