@@ -301,6 +301,13 @@ def test_a_finished_head_is_looked_at_again(cluster: Cluster, then: dict[str, An
     )
 
 
+def test_the_errors_of_a_service_that_becomes_ready_are_shown(cluster: Cluster) -> None:
+    cluster.overrides["POST /head/services"] = ok([acted(service("dns"), "restart", began="then")])
+    cluster.overrides["GET /head/service/dns?errors_since=then"] = ok(details() | {"errors": ["bad address"]})
+    done = cluster.run()
+    assert (done.returncode, done.stdout.count("dns: bad address")) == (ExitStatus.OK, 3)
+
+
 def test_a_service_that_the_restart_has_reached_counts_too(cluster: Cluster) -> None:
     cluster.affected = ["part"]
     done = cluster.run()

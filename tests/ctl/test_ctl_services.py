@@ -197,3 +197,14 @@ def test_a_restart_by_systemd_after_a_reload_is_degraded(tmp_path, restarts, sta
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "--json", "services", "reload", "dns", "--settle", "0")
     assert (done.returncode, json.loads(done.stdout)[0].get("ended")) == (status, ended)
+
+
+@pytest.mark.parametrize("began", ["then", None])
+def test_a_reload_warns_if_the_agent_offers_its_errors_and_cannot_read_them(tmp_path, began):
+    answers = {
+        "POST /head/services": ok([acted(service("dns"), "reload", began=began)]),
+        "GET /head/services": ok([service("dns")]),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "services", "reload", "dns", "--settle", "0")
+    assert (done.returncode, "not known whether dns" in done.stderr) == (ExitStatus.OK, bool(began))
