@@ -66,6 +66,8 @@ class SavedState(Struct):
     """The end of the pause of each unit, or of ALL_SERVICES."""
     sequences: dict[str, InterruptedRequest] = field(default_factory=dict)
     """The requests that have not finished, by a random key."""
+    daemons: set[str] = field(default_factory=set)
+    """The units whose daemon the agent has seen run, also before a reboot."""
 
 
 def _decode_state(content: dict[str, Any]) -> SavedState:
@@ -144,7 +146,9 @@ class SavedStateFile:
             uptime = now - boot / 1e6
             has_rebooted = uptime < RECENT_BOOT
         if has_rebooted:
-            self.state = SavedState(paused=self.state.paused, sequences=self.state.sequences)
+            self.state = SavedState(
+                paused=self.state.paused, sequences=self.state.sequences, daemons=self.state.daemons
+            )
         self.state.boot = boot
         return has_rebooted
 
@@ -173,6 +177,18 @@ class SavedStateFile:
             self.state.failures[unit.name] = known
         return replace(unit, stop_requested=known.stopped)
 
+    def record_run(self, unit: Unit) -> bool:
+        """Record that the daemon of a unit runs, if it does. Returns whether that is new."""
+        # These cannot be enabled, and a socket may start one for each connection.
+        if unit.sub_state != "running" or unit.file_state in ("static", "transient") or self.has_run(unit.name):
+            return False
+        self.state.daemons.add(unit.name)
+        return True
+
+    def has_run(self, name: str) -> bool:
+        """Return whether the agent has seen the daemon of a unit run."""
+        return name in self.state.daemons
+
     def record_stop(self, unit: Unit) -> None:
         """Record that an operator stopped a unit."""
         if (known := self.state.failures.get(unit.name)) is not None:
@@ -188,3 +204,4 @@ class SavedStateFile:
         """Forget a unit that does not exist any more. Keep its pause: the unit may come back."""
         for by_unit in (self.state.failures, self.state.stops, self.state.waiting, self.state.restarts):
             by_unit.pop(name, None)
+        self.state.daemons.discard(name)

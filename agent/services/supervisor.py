@@ -101,11 +101,15 @@ class Supervisor:
             self._incidents,
         )
         self.last_lines = LastLines(manager, user_units=live.mode.systemd is SystemdAccess.USER)
-        self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions, self.last_lines)
+        self.action_runner = ActionRunner(
+            manager, self.unit, clock, self._permissions, self.last_lines, self.restarter.has_pending_restart
+        )
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved, loops.jobs)
         self.table = UnitTable(manager, clock)
         self._units = self.table.units
-        self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health, self._incidents)
+        self.states = StateTracker(
+            self.table, self.restarter, self._permissions, clock, health, self._incidents, self._saved.has_run
+        )
         self.events = self.states.events
         self._exit_log = ExitLog(
             manager,
@@ -369,6 +373,8 @@ class Supervisor:
         old = self._units.get(unit.name)
         unit = self._saved.restore_stopped(unit)
         self.table.put(unit)
+        if self._saved.record_run(unit):
+            self.restarter.wake.set()  # It saves the state.
         if is_up(unit):
             self.states.start_errors.pop(unit.name, None)
         self.restarter.on_change(old, unit)

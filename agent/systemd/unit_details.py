@@ -81,7 +81,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         exit_description=_describe_exit(found),
         restart_prevented=_is_restart_prevented(found),
         reload_exit=_reload_exit(found),
-        conditions=_failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())]),
+        conditions=failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())]),
         needs_daemon_reload=bool(found.get("NeedDaemonReload", False))
         or _has_new_drop_in(unit, found.get("DropInPaths", ())),
         linked_from=_link_target(found.get("FragmentPath", "")),
@@ -198,7 +198,7 @@ def _reload_exit(found: Properties) -> str:
     return next((end for end in ends if end not in ("", CLEAN_EXIT)), str(found["ReloadResult"]))
 
 
-def _failed_conditions(conditions: Iterable[tuple[str, bool, bool, str, int]]) -> tuple[str, ...]:
+def failed_conditions(conditions: Iterable[tuple[str, bool, bool, str, int]]) -> tuple[str, ...]:
     """The conditions that did not hold, or those that systemd did not test if it names none.
 
     A condition is (name, is a trigger, is negated, parameter, result). Results: 1 held, 0 not tested, -1 did not hold.

@@ -15,7 +15,7 @@ import structlog
 from agent.base.advice import Message
 from agent.base.distribution import local_bindings_command
 from agent.base.versions import describe_unsupported
-from agent.systemd.bus import IMPORT_ERROR, NO_REPLY, BusConnection, BusError, GLibThread
+from agent.systemd.bus import IMPORT_ERROR, NO_REPLY, BusConnection, BusError, GLibThread, unpack_values
 from agent.systemd.dbus_interface import (
     DBUS_NAME,
     MANAGER_INTERFACE,
@@ -36,6 +36,7 @@ from agent.systemd.jobs import JobOrder, JobResults
 from agent.systemd.liveness import MAX_SILENCE, Liveness
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.triggers import is_trigger, read_triggers
+from agent.systemd.unit_faults import UnitFaults, read_faults
 from agent.systemd.units import (
     JobEnded,
     SystemdDisconnected,
@@ -92,6 +93,8 @@ class UnitTracker:
         """Units whose start has failed for a requirement during a read. They may be new, so the event follows it."""
         self._triggers: tuple[Trigger, ...] = ()
         self._triggers_due = False
+        self._faults = UnitFaults()
+        self._faults_due = False
         self._reloading = False
         """True during a daemon-reload. systemd then signals that all units disappear and come back."""
         self._up_to_date = asyncio.Event()
@@ -171,6 +174,8 @@ class UnitTracker:
                 await self._read_newly_loaded(systemd)
             elif self._triggers_due:
                 await self._read_changed_triggers(systemd)
+            elif self._faults_due:
+                await self._read_changed_faults(systemd)
             elif self.systemd is not None:
                 await self._liveness.ping(systemd)
         except BusError as err:
@@ -198,7 +203,15 @@ class UnitTracker:
 
     @property
     def _is_read_due(self) -> bool:
-        return self._full_read_due or bool(self._newly_loaded) or self._triggers_due
+        return self._full_read_due or bool(self._newly_loaded) or self._triggers_due or self._faults_due
+
+    async def _read_changed_faults(self, systemd: SystemdProxy) -> None:
+        self._faults_due = False
+        before = self._faults
+        self._faults = await read_faults(systemd, self.units)
+        if self._faults != before:
+            for name in list(self.units):
+                self.apply_change(name, self._faults.fields_of(name))
 
     async def _read_changed_triggers(self, systemd: SystemdProxy) -> None:
         self._triggers_due = False
@@ -211,6 +224,7 @@ class UnitTracker:
             await systemd.version()  # It answers after the reload, whose end would otherwise cause a second read.
         self._full_read_due, self._triggers_due, self._changes_during_read = False, False, []
         self._newly_loaded.clear()
+        self._faults_due = False
         try:
             await systemd.subscribe()
             if not self._full_read_due:
@@ -219,6 +233,7 @@ class UnitTracker:
                 systemd.boot_time(), systemd.list_units(self.selection), self._check_version(systemd)
             )
             self._triggers = await read_triggers(systemd, listing.units, self.selection)
+            self._faults = await read_faults(systemd, listing.units)
         finally:
             meanwhile, self._changes_during_read = self._changes_during_read, None
         self._file_states = listing.file_states
@@ -259,7 +274,7 @@ class UnitTracker:
         for name, fields in meanwhile:
             if name in merged:
                 merged[name] = self._updated_unit(merged[name], name, fields)
-        return {name: unit for name, unit in merged.items() if unit is not None}
+        return {name: replace(unit, **self._faults.fields_of(name)) for name, unit in merged.items() if unit}
 
     def apply_change(self, name: str, fields: UnitFields) -> None:
         """Apply a signalled change, and apply it again to the result of the current read."""
@@ -296,6 +311,13 @@ class UnitTracker:
         def decode_trigger(path: str, _arguments: Any) -> str | None:
             return name if is_trigger(name := unit_name(path)) else None
 
+        def decode_other_service(path: str, arguments: Any) -> tuple[str, bool] | None:
+            name = unit_name(path)
+            if is_followed(name) or not name.endswith(".service"):
+                return None
+            values = unpack_values(arguments.get_child_value(1), ("ActiveState",))
+            return name, values.get("ActiveState") == "failed"
+
         def decode_first(_path: str, arguments: Any) -> Any:
             return arguments.unpack()[0]
 
@@ -322,6 +344,14 @@ class UnitTracker:
             )
         bus.on_signal(
             SYSTEMD_NAME, PROPERTIES_INTERFACE, "PropertiesChanged", UNIT_INTERFACE, decode_trigger, self._on_trigger
+        )
+        bus.on_signal(
+            SYSTEMD_NAME,
+            PROPERTIES_INTERFACE,
+            "PropertiesChanged",
+            UNIT_INTERFACE,
+            decode_other_service,
+            self._on_other_service,
         )
         on_manager_signal("UnitNew", decode_unit, self._on_loaded)
         on_manager_signal("UnitRemoved", decode_unit, self._on_unloaded)
@@ -361,7 +391,21 @@ class UnitTracker:
 
     def _on_changed(self, change: tuple[str, UnitFields]) -> None:
         if not self._reloading:
-            self.apply_change(*change)
+            name, fields = change
+            self.apply_change(name, fields)
+            if fields.get("condition_met") is False:
+                self._request_faults()
+
+    def _on_other_service(self, change: tuple[str, bool]) -> None:
+        name, has_failed = change
+        # A read in progress may be about to return this service as a failed part.
+        if has_failed or self._faults.has_part(name) or not self._up_to_date.is_set():
+            self._request_faults()
+
+    def _request_faults(self) -> None:
+        self._faults_due = True
+        self._up_to_date.clear()
+        self._wake.set()
 
     def _on_trigger(self, _name: str) -> None:
         self._triggers_due = True

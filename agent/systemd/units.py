@@ -79,6 +79,10 @@ class Unit:
     """How its last reload ended."""
     unloadable: Unit | None = None
     """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
+    failed_parts: tuple[Unit, ...] = ()
+    """The failed services that name it in PartOf=, except those that the agent follows."""
+    unmet_conditions: tuple[str, ...] = ()
+    """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
 
     @property
     def is_active(self) -> bool:

@@ -146,13 +146,13 @@ groups:
 
       - alert: ClusterWareServiceUnavailable
         expr: |
-          clusterware_head_service_problem{level="failed", cause=~"no-process|frozen|trigger-failed|trigger-stopped"} == 1
+          clusterware_head_service_problem{level="failed", cause=~"no-process|frozen|part-failed|trigger-failed|trigger-stopped"} == 1
           unless on (instance, job) clusterware_head:maintenance
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.unit }} is not available on {{ $labels.instance }}: {{ $labels.cause }}"
-          description: "Its daemon has ended or is frozen although systemd calls it active, or the socket, timer or path that starts it is down."
+          description: "Its daemon has ended or is frozen although systemd calls it active, a service that it groups has failed, or the socket, timer or path that starts it is down."
           action: "`cw-headctl status` shows the reason and the next command."
 
       - alert: ClusterWareServiceAtRisk

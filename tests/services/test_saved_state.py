@@ -103,6 +103,71 @@ async def test_a_stop_after_a_failure_is_saved(machine: Machine) -> None:
         await machine.decides(second, DecisionType.NO_RESTART, "an operator stopped")
 
 
+@pytest.mark.parametrize("situation", ["undecided", "planned", "paused", "disabled"])
+async def test_only_the_stop_that_cancels_a_restart_is_a_change(machine: Machine, situation: str) -> None:
+    if situation == "disabled":
+        machine.systemd.switch(ONE, "disabled")
+    async with machine.agent() as supervisor:
+        if situation == "paused":
+            await supervisor.pause_restarts([], 3600)
+        machine.systemd.kill(ONE)
+        await failed(supervisor)
+        if situation == "planned":
+            await machine.decides(supervisor, DecisionType.WAIT)
+        for is_change in (situation != "disabled", False):
+            request = await supervisor.parse_request({"status": "stop", "services": [ONE]})
+            (result,) = await supervisor.run_actions(request)
+            assert result.changed is is_change
+
+
+async def test_a_skipped_daemon_is_reported_after_a_reboot_only_if_it_has_run(machine: Machine) -> None:
+    systemd = machine.systemd
+    never = "clusterware-never.service"
+    systemd.install(never, Spec(), "enabled")
+    async with machine.agent():
+        await wait_for(lambda: machine.path.exists() and ONE in machine.path.read_text())
+    await systemd.ended(systemd.stop(ONE))
+    systemd.boot += 1
+    systemd.unmet_conditions = {ONE, never}
+    for name in (ONE, never):
+        await systemd.ended(systemd.start(name))
+    async with machine.agent() as supervisor:
+        quiet, row = supervisor.events.services
+        assert (quiet.state, quiet.level) == ("skipped", "ok")
+        assert (row.state, row.level, row.should_run) == ("skipped", "warning", False)
+        assert row.reason.endswith("ConditionPathExists=/late")
+        systemd.switch(ONE, "disabled")
+        await wait_for(lambda: supervisor.events.services[1].level == "ok")
+
+
+async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) -> None:
+    async with machine.agent() as supervisor:
+        await machine.systemd.ended(machine.systemd.stop(ONE))
+        machine.systemd.unmet_conditions.add(ONE)
+        machine.systemd.start(ONE)
+        await wait_for(lambda: "ConditionPathExists=/late" in supervisor.events.services[0].reason)
+
+
+async def test_a_failed_part_outside_the_patterns_is_known_to_each_agent_until_it_runs(machine: Machine) -> None:
+    def failed_parts(supervisor: Supervisor) -> list[str]:
+        return [part.name for unit in supervisor.units for part in unit.failed_parts]
+
+    parts = ("clusterware-part.service", "part.service")
+    for name in parts:
+        machine.systemd.install(name, Spec(part_of=ONE))
+        await machine.systemd.ended(machine.systemd.start(name))
+    async with machine.agent() as first:
+        await first.table.wait_until_current(ask_systemd=True)
+        for name in parts:
+            machine.systemd.kill(name)
+        await wait_for(lambda: failed_parts(first))
+    async with machine.agent() as second:
+        assert failed_parts(second) == ["part.service"]
+        await second.table.wait_until_current(ask_systemd=True)
+        machine.systemd.start("part.service")
+        await wait_for(lambda: not failed_parts(second))
+
+
 async def test_restarts_of_the_last_hour_are_saved(machine: Machine) -> None:
     async with machine.agent() as first:
         machine.systemd.kill(ONE)

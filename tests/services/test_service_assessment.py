@@ -132,6 +132,35 @@ def test_an_init_script_is_shown_as_enabled_or_disabled():
     assert to_service(ServiceFacts(replace(SCRIPT, is_wanted=False))).enabled == "disabled"
 
 
+PART = Unit("x@1.service", active_state="failed", result="start-limit-hit")
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "level"),
+    [
+        ({}, "unhealthy", "failed"),
+        ({"type": "simple"}, "unhealthy", "failed"),
+        ({"type": "simple", "sub_state": "running"}, "ready", "ok"),
+        ({"active_state": "inactive", "sub_state": "dead"}, "stopped", "ok"),
+        ({"active_state": "inactive", "sub_state": "dead", "file_state": "enabled"}, "stopped", "warning"),
+    ],
+)
+def test_a_failed_part_counts_for_a_group_that_is_in_use(fields, state, level):
+    group = Unit("x.service", active_state="active", sub_state="exited", type="oneshot", failed_parts=(PART,))
+    row = to_service(ServiceFacts(replace(group, **fields)))
+    assert (row.state, row.level) == (state, level)
+    if level != "ok":
+        assert "x@1" in row.reason
+        assert row.command == "systemctl reset-failed x@1.service && systemctl start x@1.service"
+
+
+@pytest.mark.parametrize("fields", [{"type": "oneshot"}, {"name": ETCD_UNIT}, {"file_state": "disabled"}])
+def test_some_skipped_services_are_no_problem_although_they_have_run(fields):
+    daemon = Unit("x.service", file_state="enabled", condition_met=False)
+    assert assess(ServiceFacts(daemon, has_run=True)).level is Level.WARNING
+    assert not assess(ServiceFacts(replace(daemon, **fields), has_run=True)).problems
+
+
 def test_a_failed_socket_without_a_service_is_a_problem():
     problem = assess_trigger(replace(DEAD_SOCKET, starts=()))
     assert (problem.level, str(next_command(problem.advice))) == (Level.FAILED, "systemctl start x.socket")
@@ -166,6 +195,8 @@ def any_facts(draw):
     kind = draw(st.sampled_from(["simple", "forking", "oneshot"]))
     unit = replace(unit, **flags, type=kind, is_wanted=file == "generated", condition_met=not draw(_SELDOM))
     unit = replace(unit, unloadable=draw(st.sampled_from([None, None, None, MASKED, ABSENT])))
+    part = replace(PART, refuses_start=draw(_SELDOM), load_state=draw(st.sampled_from(["loaded", "not-found"])))
+    unit = replace(unit, failed_parts=(part,) if draw(_SELDOM) else ())
     trigger = st.builds(
         Trigger,
         st.sampled_from(["x.socket", "x.timer"]),
@@ -182,13 +213,14 @@ def any_facts(draw):
         draw(st.sampled_from(Permission)),
         reached_limit=active == "failed" and draw(_SELDOM),
         crash_loop=draw(_SELDOM),
+        has_run=draw(st.booleans()),
         pause_reason=draw(st.sampled_from(["", "paused"])),
     )
 
 
 def try_command(command, facts):
     """Run a command on a model of systemd and the agent. It asserts that each step is accepted and has an effect."""
-    units = {unit.name: unit for unit in (facts.unit, *facts.triggers)}
+    units = {unit.name: unit for unit in (facts.unit, *facts.triggers, *facts.unit.failed_parts)}
     for step in command.split(" && "):
         match shlex.split(step):
             case ["cw-headctl", "config", "apply"]:
@@ -226,7 +258,7 @@ def try_job(verb, name, units, service):
         assert (unit.load_state, unit.refuses_start) == ("loaded", False)
         assert name != service or unit.unloadable is None
         assert (unit.active_state, unit.result) != ("failed", "start-limit-hit")
-        assert name == service or units[service].load_state == "loaded"
+        assert name in (service, PART.name) or units[service].load_state == "loaded"
         assert not name.endswith(".socket") or units[service].has_ended
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -21,7 +21,7 @@ from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.state.failure_cause import describe_cause
-from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, is_up
+from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, is_starting, is_up
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Enablement, JobType, Unit, UnitDetails
@@ -57,11 +57,13 @@ class ActionRunner:
         clock: Clock,
         permissions: Permissions,
         last_lines: LastLines,
+        has_pending_restart: Callable[[Unit], Awaitable[bool]],
     ) -> None:
         self._permissions = permissions
         self._last_lines = last_lines
         self._manager = manager
         self._find = find
+        self._has_pending_restart = has_pending_restart
         self._clock = clock
         self._unit_files = UnitFileActions(manager, find, self._details)
         self.result_counts: Counter[tuple[ServiceAction, ActionStatus]] = Counter()
@@ -84,6 +86,7 @@ class ActionRunner:
         if failed is not None:
             return ActionResult(action, ActionStatus.SKIPPED, f"because {failed.action} was not done", 0.0)
         started_at = self._clock.monotonic()
+        cancels_start = action is ServiceAction.STOP and await self._awaits_start(unit)
         before = await self._observe(action, unit)
         began = self._clock.now()  # The journal has wall-clock times.
         try:
@@ -97,7 +100,7 @@ class ActionRunner:
         took = round(self._clock.monotonic() - started_at, 3)
         own_status = ActionStatus.DONE if verdict.culprits else status
         after = await self._observe(action, unit)
-        changed = _has_changed(action, own_status, before, after)
+        changed = _has_changed(action, own_status, before, after) or (cancels_start and own_status is ActionStatus.DONE)
         excerpt = Excerpt()
         # Nobody reads the result of a restart by the agent, which is the only one without `replace`.
         if has_run and replace and (changed or status is not ActionStatus.DONE):
@@ -153,6 +156,14 @@ class ActionRunner:
             if other := self._find(name):
                 units.append(other)
         return await self._last_lines.after_action(units, began)
+
+    async def _awaits_start(self, unit: str) -> bool:
+        """Return whether a unit is down, and systemd or the agent is going to start it."""
+        known = self._find(unit)
+        if known is not None and known.has_ended:
+            with suppress(AgentError):  # The stop fails for the same reason.
+                return is_starting(known) or await self._has_pending_restart(known)
+        return False
 
     async def _observe(self, action: ServiceAction, unit: str) -> Enablement | int | None:
         """What an action can change: the links of a unit file, or `since` of a unit that runs. Otherwise None."""

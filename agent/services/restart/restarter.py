@@ -162,6 +162,14 @@ class Restarter:
             return None
         return max(0.0, decision.restart_at - self._clock.monotonic())
 
+    async def has_pending_restart(self, unit: Unit) -> bool:
+        """Return whether the agent would start a unit that is down: after a delay or a pause, for example."""
+        if unit.name not in self._down_since and unit.name not in self._saved.state.waiting:
+            return False
+        # Not from `decisions`, which lags behind both a failure and a stop.
+        decision = await self.decide(unit, _CAUSES.get(unit.active_state, ""), ignore_pause=True)
+        return decision.type is not DecisionType.NO_RESTART
+
     async def run_once(self, units: Mapping[str, Unit]) -> None:
         """Decide about all units that are down. Raises Unavailable if systemd or the disk does not answer."""
         now = self._clock.monotonic()
@@ -182,7 +190,7 @@ class Restarter:
             self.wake_within(DECISION_DELAY)
         await self._saved.save()
 
-    async def decide(self, unit: Unit, cause: str = "") -> RestartDecision:
+    async def decide(self, unit: Unit, cause: str = "", *, ignore_pause: bool = False) -> RestartDecision:
         """Decide about one unit, with the current state of everything that the policy needs."""
         now = self._clock.monotonic()
         details = await self._manager.read_details(unit.name)
@@ -193,7 +201,7 @@ class Restarter:
             system_state=await self._manager.system_state(),
             down_since=self._down_since.get(unit.name, assumed_down_since),
             restart_times=self._restart_times.get(unit.name, ()),
-            pause_reason=self.pauses.reason(unit.name),
+            pause_reason="" if ignore_pause else self.pauses.reason(unit.name),
             stopped_units=await self._find_stopped(details.also_starts),
             cause=cause,
             stop_reason=self.propagated_stops.reason(unit),

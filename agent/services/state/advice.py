@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from agent.base.advice import CTL, Command, Message, Text, command, ctl, operands
 from agent.base.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.services.state.facts import Permission, ServiceFacts
-from agent.services.state.unit_status import OWN_UNIT
+from agent.services.state.unit_status import OWN_UNIT, join_short_names
 from agent.systemd.units import SystemdDisconnected, SystemdSilent, Trigger, Unit
 
 DAEMON_RELOAD = command("systemctl", "daemon-reload", root=True)
 RELOAD_AGENT = command("systemctl", "reload", AGENT_UNIT, root=True)
+_SETUP = ctl("setup", root=True)
 _START_LIMITS = ("start-limit-hit", "service-start-limit-hit", "unit-start-limit-hit", "trigger-limit-hit")
 
 
 def next_command(advice: Message) -> Command | None:
-    """Return the last command that root can run at once: a reload follows an edit, and `disable` is a second choice."""
+    """Return the last command that root can run at once.
+
+    A reload or `setup` follows an edit, and `disable` is a second choice.
+    """
     for line in reversed(advice.commands):
-        if line not in (DAEMON_RELOAD, RELOAD_AGENT) and agent_verb(line) != "disable":
+        if line not in (DAEMON_RELOAD, RELOAD_AGENT, _SETUP) and agent_verb(line) != "disable":
             return line
     return None
 
@@ -134,6 +140,22 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
     if or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable"):
         return Message("{}; or `{}`", advice, agent_command("disable", unit.name))
     return advice
+
+
+def advise_parts(parts: Sequence[Unit]) -> Message:
+    """Advise how to start failed services that no pattern matches, and how to have them supervised."""
+    names = [part.name for part in parts]
+    repair = systemctl("reset-failed", *names)
+    if startable := [part.name for part in parts if part.is_startable and not part.refuses_start]:
+        repair = repair.then(systemctl("start", *startable))
+    journal = command("journalctl", "-n", "50", *(word for name in names for word in ("-u", name)))
+    return Message(
+        "run `{}`, then `{}`. The agent restarts only what [services] patterns matches: add {} there, and run `{}`",
+        journal,
+        repair,
+        join_short_names(names),
+        _SETUP,
+    )
 
 
 def advise_trigger(trigger: Trigger, service: Unit | None) -> Message:

@@ -65,5 +65,7 @@ class ServiceFacts(Struct, frozen=True):
     """Why restarts of the service are paused, and until when."""
     start_error: Text = ""
     """Why the agent's last attempt to start the service failed."""
+    has_run: bool = False
+    """The agent has seen its daemon run on this head, in this boot or an earlier one."""
     silence: SystemdSilent | None = None
     """Set if `unit` is too old to be valid."""

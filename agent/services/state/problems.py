@@ -7,11 +7,14 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from agent.base.advice import Message, Text, command
-from agent.base.formatting import format_duration
+from agent.base.formatting import format_duration, join_some
+from agent.base.service_names import short_name
+from agent.config.system_files import ETCD_UNIT
 from agent.doctor.finding import Level
 from agent.services.state.advice import (
     RELOAD_AGENT,
     advise_applying,
+    advise_parts,
     advise_reading,
     advise_repair,
     advise_reset,
@@ -20,7 +23,15 @@ from agent.services.state.advice import (
     advise_trigger,
 )
 from agent.services.state.facts import Permission, ServiceFacts
-from agent.services.state.unit_status import describe_load_fault, describe_unknown_state, is_starting, is_up
+from agent.services.state.unit_status import (
+    ONE_SHOT,
+    describe_load_fault,
+    describe_unknown_state,
+    has_failed_part,
+    is_enabled,
+    is_starting,
+    is_up,
+)
 from agent.services.wire import ServiceState
 from agent.systemd.units import KNOWN_STATES, Trigger, Unit
 
@@ -50,6 +61,10 @@ def find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool)
     if problem := _find_run_problem(facts, state, should_run=should_run):
         suffix = Message("; the agent could not start it: {}", facts.start_error) if facts.start_error else ""
         yield Problem(problem.cause, problem.level, Message.of(problem.detail, suffix), problem.advice)
+    if has_failed_part(unit):
+        yield _describe_failed_parts(facts)
+    if state is ServiceState.SKIPPED and (problem := _find_skip_problem(facts)):
+        yield problem
     if state is not ServiceState.NO_PROCESS and (problem := _find_health_problem(facts)):
         yield problem
     if not unit.is_startable and (is_up(unit) or state is ServiceState.IDLE):
@@ -106,6 +121,30 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
     if is_up(unit) or state is ServiceState.STARTING:
         return None
     return _find_down_problem(facts, should_run=should_run)
+
+
+def _describe_failed_parts(facts: ServiceFacts) -> Problem:
+    parts = facts.unit.failed_parts
+    listed = join_some([f"{short_name(part.name)} ({part.result})" for part in parts])
+    detail = f"a part of it has failed: {listed}" if len(parts) == 1 else f"parts of it have failed: {listed}"
+    level = Level.FAILED if facts.unit.is_active and not facts.pause_reason else Level.WARNING
+    return Problem("part-failed", level, detail, advise_parts(parts), tuple(part.name for part in parts))
+
+
+def _find_skip_problem(facts: ServiceFacts) -> Problem | None:
+    """Return a warning for a skipped daemon that used to run. It is no failure: the head may be a standby."""
+    unit = facts.unit
+    # The agent switches its etcd off by a condition, when the head leaves its cluster.
+    if not facts.has_run or not is_enabled(unit) or unit.type == ONE_SHOT or unit.name == ETCD_UNIT:
+        return None
+    detail = "it is enabled and has run here before, but systemd skipped its start for an unmet condition"
+    if unit.unmet_conditions:
+        detail += f": {' or '.join(unit.unmet_conditions)}"
+    advice = Message(
+        "on a standby, ignore this finding. Otherwise satisfy the condition, and {}",
+        advise_start(facts, or_disable=True),
+    )
+    return Problem("start-skipped", Level.WARNING, detail, advice)
 
 
 def _describe_crash_loop(facts: ServiceFacts) -> Problem:

@@ -62,6 +62,12 @@ def has_lost_process(unit: Unit) -> bool:
     return unit.sub_state == "exited" and unit.type != ONE_SHOT and is_daemon
 
 
+def has_failed_part(unit: Unit) -> bool:
+    """Return whether a unit without a daemon of its own is in use, and a service that it groups has failed."""
+    is_group = unit.type == ONE_SHOT or unit.sub_state == "exited"
+    return bool(unit.failed_parts) and is_group and (unit.is_active or is_enabled(unit))
+
+
 def describe_unknown_state(unit: Unit) -> str | None:
     """Describe a state that a later version of systemd has added. None if the state is known."""
     if unit.active_state not in KNOWN_STATES:

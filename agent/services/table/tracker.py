@@ -34,6 +34,7 @@ class StateTracker:
         clock: Clock,
         health: Callable[[Unit], Health | None],
         incidents: Incidents,
+        has_run: Callable[[str], bool],
     ) -> None:
         self._table = table
         self._units = table.units
@@ -41,6 +42,7 @@ class StateTracker:
         self._permissions = permissions
         self._clock = clock
         self._health = health
+        self._has_run = has_run
         self.crash_loops = CrashLoopDetector(clock)
         self.events = ServiceEvents(self.service, self._log_change)
         self.change_log = StateChangeLog(incidents)
@@ -97,6 +99,7 @@ class StateTracker:
             starting_for=self._starting_for(unit),
             pause_reason=restarter.pauses.reason(unit.name),
             start_error=self.start_errors.get(unit.name, ""),
+            has_run=self._has_run(unit.name),
             silence=self._table.silence,
         )
 

@@ -101,6 +101,10 @@ class FakeUnit:
             "ConditionTimestamp": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionTimestampMonotonic": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionResult": Variant("b", not self.skipped_at),
+            "Conditions": Variant(
+                "a(sbbsi)", [["ConditionPathExists", False, False, "/late", -1]] if self.skipped_at else []
+            ),
+            "PartOf": Variant("as", self.spec.part_of.split()),
             "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
             "RefuseManualStop": Variant("b", False),  # noqa: FBT003
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),

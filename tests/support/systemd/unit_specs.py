@@ -33,12 +33,15 @@ class Spec:
     install: bool = True
     reloads: bool = False
     alias: str = ""
+    part_of: str = ""
 
     def text(self) -> str:
         """The unit file."""
         unit, service = [f"Description={self.description}"], list(_SERVICE[self.behaviour])
         if self.behaviour is Behaviour.CRASHING:
             unit += ["StartLimitIntervalSec=1h", "StartLimitBurst=3"]
+        if self.part_of:
+            unit.append(f"PartOf={self.part_of}")
         if self.reloads:
             service.append("ExecReload=/bin/true")
         lines = ["[Unit]", *unit, "[Service]", *service]

@@ -1,0 +1,45 @@
+"""Daemons that are down while systemd reports no fault of the supervised unit."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.booted.unit_files import SLEEP, unit_files
+from tests.support.heads import Head
+from tests.support.heads.head import wait_for
+
+pytestmark = pytest.mark.release
+
+
+def test_the_database_is_dead_behind_the_unit_that_groups_its_instances(head: Head) -> None:
+    with unit_files(head) as units:
+        group = units.run("clusterware-group", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
+        part = units.add("database", SLEEP, f"PartOf={group}.service")
+        head.systemctl("start", part)
+        units.wait_seen_up(group)
+        head.systemctl("kill", "--signal=KILL", part)
+        finding = units.wait_finding(group, "database (signal)", "[services] patterns")
+        head.run("sh", "-ec", finding["command"])
+        wait_for(lambda: not units.finding(group), "the start to end the finding")
+        assert units.state(part) == "active"
+
+        head.systemctl("kill", "--signal=KILL", part)
+        units.wait_finding(group, part)
+        head.systemctl("reset-failed", part)  # systemd unloads it.
+        wait_for(lambda: not units.finding(group), "the reset to end the finding")
+
+
+def test_a_daemon_stays_down_because_its_configuration_came_late(head: Head) -> None:
+    with unit_files(head) as units:
+        head.write("/run/late.conf", "")
+        name = units.run("clusterware-late", SLEEP, "ConditionPathExists=/run/late.conf\nConditionPathExists=/etc")
+        units.wait_seen_up(name)
+        head.run("sh", "-ec", f"rm /run/late.conf; systemctl restart {name}; touch /run/late.conf")
+        finding = units.wait_finding(name, "ConditionPathExists=/run/late.conf")
+        assert "/etc" not in finding["detail"]
+        head.run("cw-headctl", "services")
+        head.systemctl("daemon-reload")
+        units.restart_agent()
+        units.wait_finding(name, "ConditionPathExists=/run/late.conf")
+        head.run("sh", "-ec", finding["command"])
+        assert units.finding(name) is None
