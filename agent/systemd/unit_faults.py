@@ -10,7 +10,7 @@ from typing import Any
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.systemd.dbus_interface import UNIT_INTERFACE, UnitFields, unit_path
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.unit_details import failed_conditions
+from agent.systemd.unit_details import MAX_UNITS, failed_conditions
 from agent.systemd.units import Unit
 
 
@@ -48,9 +48,19 @@ async def _read_failed_parts(systemd: SystemdProxy, followed: Container[str]) ->
     found: dict[str, tuple[Unit, ...]] = {}
     for name, part in sorted(parts.items()):
         if part.active_state == "failed":  # It may have started since the listing.
-            for group in groups[name]:
+            for group in await _add_outer_groups(systemd, set(groups[name]), followed):
                 found[group] = (*found.get(group, ()), part)
     return found
+
+
+async def _add_outer_groups(systemd: SystemdProxy, groups: set[str], followed: Container[str]) -> set[str]:
+    """Follow PartOf= through nested groups, up to the first ones that the agent follows."""
+    new = groups
+    while new and len(groups) < MAX_UNITS:
+        outer = await _read_lists(systemd, [name for name in new if name not in followed], "PartOf")
+        new = {name for names in outer.values() for name in names} - groups
+        groups = groups | new
+    return groups
 
 
 async def _read_lists(systemd: SystemdProxy, units: list[str], name: str) -> dict[str, Any]:

@@ -80,7 +80,7 @@ class Unit:
     unloadable: Unit | None = None
     """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
     failed_parts: tuple[Unit, ...] = ()
-    """The failed services that name it in PartOf=, except those that the agent follows."""
+    """The failed services that are PartOf= it, also indirectly, except those that the agent follows."""
     unmet_conditions: tuple[str, ...] = ()
     """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
 

@@ -148,13 +148,15 @@ async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) 
         await wait_for(lambda: "ConditionPathExists=/late" in supervisor.events.services[0].reason)
 
 
-async def test_a_failed_part_outside_the_patterns_is_known_to_each_agent_until_it_runs(machine: Machine) -> None:
+@pytest.mark.parametrize("group", [ONE, "middle.service"])
+async def test_a_failed_part_outside_the_patterns_is_known_until_it_runs(machine: Machine, group: str) -> None:
     def failed_parts(supervisor: Supervisor) -> list[str]:
         return [part.name for unit in supervisor.units for part in unit.failed_parts]
 
+    machine.systemd.install("middle.service", Spec(part_of=ONE))
     parts = ("clusterware-part.service", "part.service")
     for name in parts:
-        machine.systemd.install(name, Spec(part_of=ONE))
+        machine.systemd.install(name, Spec(part_of=group))
         await machine.systemd.ended(machine.systemd.start(name))
     async with machine.agent() as first:
         await first.table.wait_until_current(ask_systemd=True)
