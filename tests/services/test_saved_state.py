@@ -149,7 +149,7 @@ async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) 
 
 
 @pytest.mark.parametrize("group", [ONE, "middle.service"])
-async def test_a_failed_part_outside_the_patterns_is_known_until_it_runs(machine: Machine, group: str) -> None:
+async def test_a_failed_part_outside_the_patterns_is_known_until_its_reset(machine: Machine, group: str) -> None:
     def failed_parts(supervisor: Supervisor) -> list[str]:
         return [part.name for unit in supervisor.units for part in unit.failed_parts]
 
@@ -166,7 +166,7 @@ async def test_a_failed_part_outside_the_patterns_is_known_until_it_runs(machine
     async with machine.agent() as second:
         assert failed_parts(second) == ["part.service"]
         await second.table.wait_until_current(ask_systemd=True)
-        machine.systemd.start("part.service")
+        machine.systemd.exit("part.service")  # Inactive without a job, as after `systemctl reset-failed`.
         await wait_for(lambda: not failed_parts(second))
 
 
