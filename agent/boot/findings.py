@@ -47,12 +47,13 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
         findings.append(_report_labels(update.wrong_labels))
-    groups: dict[tuple[BootCause, bool, bool], list[tuple[str, BootProblem]]] = {}
+    groups: dict[tuple[BootCause, bool, bool, bool], list[tuple[str, BootProblem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
-            key = (state.problem.cause, state.problem.is_outside, state.is_bootable)
+            key = (state.problem.cause, state.problem.is_outside, state.is_linked, state.is_bootable)
             groups.setdefault(key, []).append((state.plan.name, state.problem))
-    findings += [_report_sets(group, is_bootable=is_bootable) for (*_, is_bootable), group in groups.items()]
+    for (*_, is_linked, is_bootable), group in groups.items():
+        findings.append(_report_sets(group, is_linked=is_linked, is_bootable=is_bootable))
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
         detail = Message("the cmdline of {} has {}, but there is no image", join_some(names), "${image-url}")
         todo = Message("see `{}`, and set an image or another cmdline", ctl("bootconfigs", "show", *operands(names[0])))
@@ -93,7 +94,7 @@ def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
     return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 
-def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_bootable: bool) -> Finding:
+def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_linked: bool, is_bootable: bool) -> Finding:
     names = [name for name, _ in group]
     cause = group[0][1].cause
     is_outside = group[0][1].is_outside
@@ -106,14 +107,15 @@ def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_bootable: bool)
     elif is_outside:
         todo = "a set has only files of the store. Upload that file, or mount its directory in the store"
     elif cause is BootCause.FILE:
-        todo = Message("run `{}`, or upload the file again", ctl("files", "sync"))
+        todo = "upload the file again, unless the finding about that file names a head with a good copy"
     elif cause is BootCause.AWAITED:
         todo = Message("wait for it with `{}`", ctl("bootconfigs", "set", "--wait", *operands(names[0])))
-    detail = (
-        f"nodes still get the previous boot set of {reasons}"
-        if is_bootable
-        else f"no complete boot set is active for {reasons}"
-    )
+    if is_bootable:
+        detail = f"nodes still get the previous boot set of {reasons}"
+    elif is_linked:  # Someone may have changed the file on purpose, so the set is not withdrawn.
+        detail = f"nodes still get the faulty boot set of {reasons}, with its files as they are now"
+    else:
+        detail = f"no complete boot set is active for {reasons}"
     report = warning if is_bootable or is_outside or cause is BootCause.AWAITED else failed
     return report(CHECK, THIS_HEAD, detail, todo, cause=cause.value, command=fix, items=names)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 
@@ -17,6 +17,7 @@ from agent.copies import compat
 from agent.copies.holders.file_view import Doubt, FileView, Inventory
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.copies.local.catalog import FileCatalog
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import FileHolders
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, reword, warning
@@ -48,6 +49,7 @@ class HolderFacts:
     incomplete: Mapping[str, str] | None = None
     disputed: Collection[str] = ()
     """The files about which the agent's records contradict each other."""
+    named: Mapping[str, NamedFile] = field(default_factory=dict)
 
 
 def holder_checks(
@@ -73,6 +75,7 @@ async def _examine(
         own_objects=own_files,
         with_checksum={name for name in own_files if named[name].checksum},
         disputed=[name for name, file in named.items() if file.is_disputed],
+        named=named,
     )
     objects = []
     if has_store:
@@ -262,11 +265,27 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
     view = facts.view
     references = _ctl_on(view, uid, "files", "references")
     todo = Message("copy them into the store, or upload them again; the objects: {}", references)
-    if view.can_sync and any(file.filename in facts.with_checksum for file in files):
+    if view.can_sync and uid in files[0].damaged:
+        if upload := _find_upload_command(facts.named.get(files[0].filename)):
+            todo = Message(
+                "upload the original again, or a copy of this file if it was changed on purpose: `{}`; the objects: {}",
+                upload,
+                references,
+            )
+    elif view.can_sync and any(file.filename in facts.with_checksum for file in files):
         todo = Message("search the trash of all heads: `{}`. Otherwise {}", _ctl_on(view, uid, "files", "sync"), todo)
     if any(view.list_undecided(file.filename) for file in files):
         todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
     return todo
+
+
+def _find_upload_command(file: NamedFile | None) -> Command | None:
+    """Return the command that replaces a file in an object that names it."""
+    for path in sorted(file.fields) if file else ():
+        kind, uid, name = path.split("/", 2)
+        if (option := name.removesuffix(".filename")) in ("content", "kernel", "initramfs", "iso"):
+            return ctl(f"{kind}s", "set", uid, f"--{option}", "FILE")
+    return None
 
 
 def _ctl_on(view: FileView, uid: str, *words: str) -> Command:

@@ -264,7 +264,7 @@ class CopyChecker:
                 filename=file.filename,
                 recorded=str(max(file.expected)),
                 found=str(copy.checksum),
-                todo=Worded(Message("unless it was changed on purpose, run: {}", ctl("files", "sync"))),
+                todo=Worded(Message("to see whether another head can repair it, run: {}", ctl("status"))),
             )
         self._announce([copy])
         # The start and the end of damage must survive a crash. Any other lost reading only costs another read.

@@ -21,6 +21,7 @@ def verified(copies: Copies) -> Iterator[Block]:
     yield _summarize(copies.files)
     if copies.transferable:
         yield Message("To fetch and repair them: {}", ctl("files", "sync"))
+        yield "That needs a good copy on some head. Without one, upload the file again."
 
 
 def sync_plan(plan: SyncPlan) -> Iterator[Block]:
