@@ -12,8 +12,9 @@ from agent.files.references.service import References
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.peer_certificate import PeerCertificate
 from agent.web import metrics_routes
-from agent.web.application import ApiApplication, ClusterAccess
+from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
+from agent.web.cluster_access import ClusterAccess
 from agent.web.connection_limits import ConnectionLimits
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics

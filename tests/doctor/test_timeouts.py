@@ -23,7 +23,7 @@ from agent.heads.eviction import MAINTENANCE_MESSAGE, TWO_HEADS_MESSAGE
 from agent.heads.findings import name_checks
 from agent.peers.event_loop import EventLoop
 from agent.peers.http import unreachable_error
-from agent.web.router import Route, RouteAccess, add_routes
+from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clinic import Clinic
 from tests.support.fakes.clock import StillClock
@@ -153,7 +153,7 @@ async def test_the_answer_of_a_starved_agent_names_the_load(tmp_path: Path) -> N
     clock = StillClock()
     route = Route(Endpoint("GET", "/late"), RouteAccess.LOCAL, handler=time_out)
     async with LocalHead(tmp_path, clock=clock).built() as busy:
-        busy.agent.api._routes |= add_routes(busy.agent.api.app.router, [route], time_out)
+        busy.agent.api.add_routes([route])
         async with busy.serving([]):
             assert "firewall" in (await busy.answer("GET", "/late", status=503))["reason"]
             clock.move(3)

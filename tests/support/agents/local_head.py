@@ -38,7 +38,7 @@ from agent.tls.client_contexts import unverified_context
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 from agent.web.request_context import RequestContext, Result
-from agent.web.router import Route, RouteAccess, add_routes
+from agent.web.router import Route, RouteAccess
 from agent.web.server import run_server
 from tests.support.agents.agent_client import AgentClient
 from tests.support.agents.daemon import configure
@@ -167,7 +167,7 @@ class LocalHead(AgentClient):
             if self._records is not None:
                 runtime = structs.replace(runtime, open_sqlite=lambda *_: contextlib.nullcontext(self._records))
             self.agent = await build_agent(runtime, self.config, self._tasks, SimpleNamespace(lost_lines=0, probe=None))
-            self.agent.api._routes |= add_routes(self.agent.api.app.router, _TEST_ROUTES, _show_caller)
+            self.agent.api.add_routes(_TEST_ROUTES)
             self.agent.heartbeats.connections._on_heartbeat = self._hear
             yield self
 

@@ -16,8 +16,9 @@ from typing_extensions import override
 
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections
-from agent.web.application import ApiApplication, ClusterAccess
+from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
+from agent.web.cluster_access import ClusterAccess
 from agent.web.connection_limits import ConnectionLimits
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
