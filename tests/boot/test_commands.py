@@ -48,6 +48,34 @@ async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
         assert await causes() == {"boot-file"}
 
 
+@pytest.mark.parametrize("part", ["image", "kernel"])
+async def test_the_advice_for_a_corrupt_set_repairs_it_without_another_head(tmp_path, part):
+    boot = tmp_path / "boot"
+    for name in ("kernel", "image"):
+        (tmp_path / name).write_bytes(name.encode() + bytes(100))
+    original = (tmp_path / part).read_bytes()
+    async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
+
+        async def list_faults():
+            findings = json.loads((await agent.ctl("--json", "status")).stdout)["findings"]
+            return {one["cause"]: one for one in findings if one["cause"] in ("boot-file", "file-damaged")}
+
+        await agent.ctl("images", "add", "a", str(tmp_path / "image"))
+        await agent.ctl("bootconfigs", "add", "node", "--image", "a", "--kernel", str(tmp_path / "kernel"), "--wait")
+        (boot / "node" / part).write_bytes(bytes(len(original)))
+        assert (await agent.ctl("files", "verify")).returncode == 3
+
+        faults = await list_faults()
+        assert faults["boot-file"]["detail"].startswith("nodes still get the faulty boot set of node")
+        assert (boot / "node" / part).read_bytes() == bytes(len(original))
+        assert "files sync" not in json.dumps(faults)
+
+        upload = faults["file-damaged"]["todo"].split("`")[1].replace("FILE", str(tmp_path / part))
+        done = await agent.ctl(*upload.split()[1:], "--wait")
+        assert done.returncode == 0, done
+        assert ((boot / "node" / part).read_bytes(), await list_faults()) == (original, {})
+
+
 async def test_a_kernel_behind_a_link_is_a_warning_whose_advice_puts_the_set_in_force(tmp_path):
     boot = tmp_path / "boot"
     (kernel := tmp_path / "kernel").write_bytes(bytes(100))

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from types import SimpleNamespace
+
 import pytest
 
 from agent.base.advice import Message, ctl
@@ -36,8 +39,9 @@ async def doctor(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) ->
     for name in heads.named:
         await records.commit(Put(Kind.IMAGE, name, {"content": {"filename": name, "chksum": chksum}}, name))
     catalog = FileCatalog(records, setup.live.config.files.root)
+    spares = SimpleNamespace(list_copies=lambda _: asyncio.sleep(0, result=[]))
     checks = holder_checks(
-        heads.surveyor[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
+        heads.surveyor[uid], setup.service.missing, catalog, spares, lambda: heads.records[uid].witness, heads.clock
     )
     about = {"uid": uid, "description": "", "version": ""}
     return Doctor(

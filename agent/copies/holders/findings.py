@@ -10,11 +10,12 @@ from functools import partial
 
 from agent.base.advice import Command, Message, Text, command, ctl, head
 from agent.base.environment import Clock
-from agent.base.errors import Unavailable
+from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import format_duration, join_some
 from agent.base.remote_advice import direct_to_head
 from agent.copies import compat
-from agent.copies.holders.file_view import Doubt, FileView, Inventory
+from agent.copies.fetch.spare_copies import SpareFinder
+from agent.copies.holders.file_view import Doubt, FileView, Holding, Inventory
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.named_files import NamedFile
@@ -32,6 +33,8 @@ from agent.files.missing_files import MissingFiles
 
 _MISSING = "missing files"
 _DAMAGED = "damaged files"
+_MAX_SPARE_SEARCHES = 3
+"""Each search lists the trash. A finding is about its first files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,17 +53,29 @@ class HolderFacts:
     disputed: Collection[str] = ()
     """The files about which the agent's records contradict each other."""
     named: Mapping[str, NamedFile] = field(default_factory=dict)
+    with_spare: Container[str] = ()
+    """The damaged files of which this head may have another copy, for example in its trash."""
 
 
 def holder_checks(
-    surveyor: HolderSurveyor, missing: MissingFiles, catalog: FileCatalog, is_witness: Callable[[], bool], clock: Clock
+    surveyor: HolderSurveyor,
+    missing: MissingFiles,
+    catalog: FileCatalog,
+    spares: SpareFinder,
+    is_witness: Callable[[], bool],
+    clock: Clock,
 ) -> list[DoctorCheck]:
     """Return the doctor's check of the files that objects name."""
-    return [DoctorCheck(STORE, partial(_examine, surveyor, missing, catalog, is_witness, clock))]
+    return [DoctorCheck(STORE, partial(_examine, surveyor, missing, catalog, spares, is_witness, clock))]
 
 
 async def _examine(
-    surveyor: HolderSurveyor, missing: MissingFiles, catalog: FileCatalog, is_witness: Callable[[], bool], clock: Clock
+    surveyor: HolderSurveyor,
+    missing: MissingFiles,
+    catalog: FileCatalog,
+    spares: SpareFinder,
+    is_witness: Callable[[], bool],
+    clock: Clock,
 ) -> DoctorCheckResult:
     try:
         has_store = not is_witness()  # No node boots from a witness.
@@ -76,6 +91,7 @@ async def _examine(
         with_checksum={name for name in own_files if named[name].checksum},
         disputed=[name for name, file in named.items() if file.is_disputed],
         named=named,
+        with_spare=await _find_damaged_with_spare(view, spares),
     )
     objects = []
     if has_store:
@@ -93,6 +109,15 @@ async def _examine(
     if facts.missing and own and not own.answered:
         unknown_reason = f"whether this head is fetching the files that it lacks ({own.reason})"
     return DoctorCheckResult([*findings, *objects], is_complete=is_complete, unknown_reason=unknown_reason)
+
+
+async def _find_damaged_with_spare(view: FileView, spares: SpareFinder) -> list[str]:
+    own = view.inventories.get(view.self_uid, Inventory())
+    damaged = sorted(name for name, holding in own.files.items() if holding is Holding.DAMAGED)[:_MAX_SPARE_SEARCHES]
+    try:
+        return [name for name in damaged if await spares.list_copies(name)]
+    except AgentError:
+        return damaged  # It is not known, so the search is worth a try.
 
 
 def check_holders(facts: HolderFacts) -> list[Finding]:
@@ -265,14 +290,16 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
     view = facts.view
     references = _ctl_on(view, uid, "files", "references")
     todo = Message("copy them into the store, or upload them again; the objects: {}", references)
+    searchable = facts.with_checksum
     if view.can_sync and uid in files[0].damaged:
+        searchable = facts.with_spare
         if upload := _find_upload_command(facts.named.get(files[0].filename)):
             todo = Message(
                 "upload the original again, or a copy of this file if it was changed on purpose: `{}`; the objects: {}",
                 upload,
                 references,
             )
-    elif view.can_sync and any(file.filename in facts.with_checksum for file in files):
+    if view.can_sync and any(file.filename in searchable for file in files):
         todo = Message("search the trash of all heads: `{}`. Otherwise {}", _ctl_on(view, uid, "files", "sync"), todo)
     if any(view.list_undecided(file.filename) for file in files):
         todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
