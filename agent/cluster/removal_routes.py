@@ -23,13 +23,26 @@ from agent.heads.wire import (
     StopCheck,
 )
 from agent.tokens.wire import tokens_meta
+from agent.web.audit import Audit
 from agent.web.plans import plan_meta
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from agent.web.token_claims import ADMIN_PERMISSION
 
+_EVICT_DOWN_AUDIT = Audit(
+    "evict", "evicted", "<{forwarded_to:if}heads that are down|{head_uid:uid}|the heads that are down>"
+)
+"""In a forwarded request, `head_uid` is the head that was asked."""
 
-@Route(EVICT_DOWN, RouteAccess.TOKEN, "HeadsWrite", flags=("dry_run", "force"), extra_fields={"kept": list[KeptHead]})
+
+@Route(
+    EVICT_DOWN,
+    RouteAccess.TOKEN,
+    "HeadsWrite",
+    flags=("dry_run", "force"),
+    extra_fields={"kept": list[KeptHead]},
+    audit=_EVICT_DOWN_AUDIT,
+)
 async def delete_down_heads(
     request: RequestContext, heads: HeadService, membership: MembershipManager, find: FindSoleFiles
 ) -> Result[list[DownHead]]:
@@ -40,7 +53,14 @@ async def delete_down_heads(
     return await _evict(request, heads, membership, find, None)
 
 
-@Route(EVICT_PLANNED, RouteAccess.TOKEN, "HeadsWrite", flags=("force",), extra_fields={"kept": list[KeptHead]})
+@Route(
+    EVICT_PLANNED,
+    RouteAccess.TOKEN,
+    "HeadsWrite",
+    flags=("force",),
+    extra_fields={"kept": list[KeptHead]},
+    audit=_EVICT_DOWN_AUDIT,
+)
 async def evict_planned(
     request: RequestContext, heads: HeadService, membership: MembershipManager, find: FindSoleFiles
 ) -> Result[list[DownHead]]:
@@ -83,7 +103,7 @@ async def _evict(
     return Result(removed, extra_fields={"kept": kept}, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
-@Route(EVICT_HEAD, RouteAccess.TOKEN, "HeadsWrite", has_etag=True)
+@Route(EVICT_HEAD, RouteAccess.TOKEN, "HeadsWrite", has_etag=True, audit=Audit("evict", "evicted", "{head_uid:uid}"))
 async def delete_head(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result[str]:
     """Remove another head from the cluster, whether it is up or down."""
     uid, expect = heads.resolve_uid(request.path_param("uid")), request.if_match

@@ -34,6 +34,7 @@ from agent.cluster.wire import (
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.wire import MAKE_BACKUP
+from agent.heads.routes import NEW_HEAD
 from agent.heads.service import HeadService
 from agent.heads.sole_files import FindSoleFiles, sole_files_meta, try_find_sole_files
 from agent.peers.head_registry import HeadRegistry
@@ -41,6 +42,7 @@ from agent.records.record_store import RecordStore
 from agent.records.wire import Backup
 from agent.tls.identity import HeadIdentity
 from agent.tokens.wire import tokens_meta
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
@@ -86,7 +88,7 @@ async def show_join_info(request: RequestContext, join_server: JoinServer) -> Re
     return Result(join_server.describe_cluster())
 
 
-@Route(ADD_HEAD, RouteAccess.TOKEN, "HeadsJoin")
+@Route(ADD_HEAD, RouteAccess.TOKEN, "HeadsJoin", audit=Audit("add", "added", f"{NEW_HEAD} to the cluster"))
 async def add_head(request: RequestContext, join_server: JoinServer) -> Result[JoinResponse]:
     """Add a head to the cluster. The request is idempotent."""
     if request.caller.local and not request.caller.has_root_rights:  # The new head's keys open every head.
@@ -99,7 +101,7 @@ async def add_head(request: RequestContext, join_server: JoinServer) -> Result[J
     return Result(cluster)
 
 
-@Route(JOIN, RouteAccess.ROOT)
+@Route(JOIN, RouteAccess.ROOT, audit=Audit("make", "made", "the head join a cluster"))
 async def join(request: RequestContext, membership: MembershipManager) -> Result[JoinResult]:
     """Join a cluster. If this fails, nothing is changed."""
     body = await request.body_as(JOIN.body)
@@ -119,7 +121,7 @@ async def show_join_progress(request: RequestContext, membership: MembershipMana
     return Result(membership.steps)
 
 
-@Route(ABORT_JOIN, RouteAccess.ROOT)
+@Route(ABORT_JOIN, RouteAccess.ROOT, audit=Audit("abort", "aborted", "a join"))
 async def abort_join(request: RequestContext, membership: MembershipManager) -> Result[bool]:
     """Abort a pending join."""
     was_pending = await membership.abort_join()
@@ -127,7 +129,7 @@ async def abort_join(request: RequestContext, membership: MembershipManager) -> 
     return Result(was_pending)
 
 
-@Route(LEAVE, RouteAccess.KNOWN_HEAD)
+@Route(LEAVE, RouteAccess.KNOWN_HEAD, audit=Audit("make", "made", "the head leave its cluster"))
 async def leave(
     request: RequestContext, membership: MembershipManager, heads: HeadService, find: FindSoleFiles
 ) -> Result[LeaveResult]:
@@ -137,7 +139,7 @@ async def leave(
     return Result(await membership.leave(), meta=meta or None)
 
 
-@Route(FORM_CLUSTER, RouteAccess.ROOT)
+@Route(FORM_CLUSTER, RouteAccess.ROOT, audit=Audit("form", "formed", "a cluster"))
 async def migrate(request: RequestContext, membership: MembershipManager) -> Result[MigrationResult]:
     """Form a cluster: move the records of a single head from SQLite to etcd. Writes a backup first."""
     result = await membership.form_cluster()
@@ -151,13 +153,13 @@ async def plan_recovery(request: RequestContext, membership: MembershipManager) 
     return Result(await membership.plan_recovery())
 
 
-@Route(RECOVER, RouteAccess.ROOT)
+@Route(RECOVER, RouteAccess.ROOT, audit=Audit("recover", "recovered", "the database"))
 async def recover(request: RequestContext, membership: MembershipManager) -> Result[RecoveryResult]:
     """Continue alone with this head's newest records after the other heads are lost. Writes a backup first."""
     return Result(await membership.recover())
 
 
-@Route(MAKE_BACKUP, RouteAccess.LOCAL, status=201)
+@Route(MAKE_BACKUP, RouteAccess.LOCAL, status=201, audit=Audit("make", "made", "a backup"))
 async def make_backup(
     request: RequestContext, backups: BackupManager, membership: MembershipManager, store: RecordStore
 ) -> Result[Backup]:

@@ -17,6 +17,7 @@ from agent.copies.wire import (
     JobStatus,
     SpareCopy,
 )
+from agent.web.audit import Audit
 from agent.web.file_response import FILE_TYPE, send_file
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
@@ -50,7 +51,13 @@ async def list_spares(request: RequestContext, copies: CopyService, spares: Spar
     return Result(await spares.list_copies(request.query_param("filename")))
 
 
-@Route(VERIFY, RouteAccess.KNOWN_HEAD, body_optional=True, status=202)
+@Route(
+    VERIFY,
+    RouteAccess.KNOWN_HEAD,
+    body_optional=True,
+    status=202,
+    audit=Audit("start", "started", "a verification of the files"),
+)
 async def start_verify(request: RequestContext, copies: CopyService, jobs: CopyJobs) -> Result[JobStatus]:
     """Start a job that verifies the checksums of this head's files."""
     body = await request.body_as(VERIFY.body, optional=True)
@@ -58,7 +65,14 @@ async def start_verify(request: RequestContext, copies: CopyService, jobs: CopyJ
     return Result(await jobs.start(job), status=202)
 
 
-@Route(SYNC, RouteAccess.KNOWN_HEAD, flags=("dry_run",), body_optional=True, status=202)
+@Route(
+    SYNC,
+    RouteAccess.KNOWN_HEAD,
+    flags=("dry_run",),
+    body_optional=True,
+    status=202,
+    audit=Audit("start", "started", "a sync of the files<, to repair {filename}>"),
+)
 async def start_sync(request: RequestContext, copies: CopyService, jobs: CopyJobs) -> Result[JobStatus]:
     """Start a job that fetches missing files from other heads, and repairs the named ones."""
     body = await request.body_as(SYNC.body, optional=True)
@@ -77,7 +91,7 @@ async def show_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]
     return Result(await jobs.status(request.path_param("job"), wait))
 
 
-@Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD)
+@Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD, audit=Audit("cancel", "cancelled", "a sync or a verification"))
 async def cancel_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]:
     """Cancel a sync or a verification. A later sync resumes its transfer."""
     job_id = request.path_param("job")

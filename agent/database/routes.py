@@ -34,8 +34,11 @@ from agent.database.wire import (
 )
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.wire import Backup
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result, convert_body, parse_object, read_body
 from agent.web.router import Route, RouteAccess
+
+_RESTORE_AUDIT = Audit("restore", "restored", "the database< from {backup}>")
 
 
 @Route(PLAN_CLEAN, RouteAccess.TOKEN, "HeadsRead")
@@ -44,7 +47,7 @@ async def plan_clean(request: RequestContext, cleaner: DatabaseCleaner) -> Resul
     return Result(await cleaner.plan())
 
 
-@Route(CLEAN, RouteAccess.TOKEN, "HeadsWrite", body_optional=True)
+@Route(CLEAN, RouteAccess.TOKEN, "HeadsWrite", body_optional=True, audit=Audit("clean", "cleaned", "the database"))
 async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result[CleanResult]:
     """Clean the database. With `plan`, nothing is changed if the plan is no longer the same."""
     body = await request.body_as(CLEAN.body, optional=True)
@@ -73,7 +76,12 @@ async def list_backups(request: RequestContext, backups: BackupManager) -> Resul
     return Result(await backups.list_backups())
 
 
-@Route(DELETE_BACKUP, RouteAccess.LOCAL, flags=("force",))
+@Route(
+    DELETE_BACKUP,
+    RouteAccess.LOCAL,
+    flags=("force",),
+    audit=Audit("delete", "deleted", "<the backup {backup}|a backup>"),
+)
 async def remove_backup(request: RequestContext, backups: BackupManager) -> Result[Backup]:
     """Remove a backup. `force` also removes the only valid one."""
     name = request.path_param("name")
@@ -81,14 +89,18 @@ async def remove_backup(request: RequestContext, backups: BackupManager) -> Resu
     return Result(await backups.remove(name, force=request.flag("force")))
 
 
-@Route(RESTORE_BACKUP, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_BACKUP.data)
+@Route(
+    RESTORE_BACKUP, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_BACKUP.data, audit=_RESTORE_AUDIT
+)
 async def restore_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database, even a corrupt one, with a backup. The replaced database is kept beside it."""
     body = await request.body_as(RESTORE_BACKUP.body)
     return await _restore(request, backups, body.name, None)
 
 
-@Route(RESTORE_UPLOAD, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_UPLOAD.data)
+@Route(
+    RESTORE_UPLOAD, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_UPLOAD.data, audit=_RESTORE_AUDIT
+)
 async def restore_uploaded_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database by the backup file in the body."""
     content = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for backups")
@@ -107,7 +119,13 @@ async def save_records(request: RequestContext, transfer: RecordTransfer) -> Res
     return Result(body=await asyncio.to_thread(msgspec.json.encode, {"success": True, "data": saved}))
 
 
-@Route(LOAD_RECORDS, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_LOAD.data)
+@Route(
+    LOAD_RECORDS,
+    RouteAccess.ROOT,
+    flags=("dry_run",),
+    dry_run_data=PLAN_LOAD.data,
+    audit=Audit("load", "loaded", "records"),
+)
 async def load_records(request: RequestContext, transfer: RecordTransfer) -> Result:
     """Import objects from a document of GET /database/records. None is removed. Writes a backup first."""
     raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")

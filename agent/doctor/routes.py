@@ -21,6 +21,7 @@ from agent.doctor.wire import (
     Report,
     without_measurements,
 )
+from agent.web.audit import Audit
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
@@ -46,7 +47,7 @@ async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     return await request.stream(snapshot_stream("report", read))
 
 
-@Route(IGNORE_FINDING, RouteAccess.KNOWN_HEAD)
+@Route(IGNORE_FINDING, RouteAccess.KNOWN_HEAD, audit=Audit("ignore", "ignored", "a finding< [{finding}]>"))
 async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Finding]:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
@@ -57,7 +58,7 @@ async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Find
     return Result(replace(finding, journal=()), meta=Changed(changed=changed))
 
 
-@Route(UNIGNORE_FINDING, RouteAccess.KNOWN_HEAD)
+@Route(UNIGNORE_FINDING, RouteAccess.KNOWN_HEAD, audit=Audit("stop", "stopped", "ignoring a finding< [{finding}]>"))
 async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result[str]:
     """Stop ignoring a finding."""
     request.audit_fields["finding"] = request.path_param("id")
@@ -65,7 +66,7 @@ async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result[st
     return Result(request.path_param("id"))
 
 
-@Route(COLLECT_SUPPORT_FILES, RouteAccess.KNOWN_HEAD)
+@Route(COLLECT_SUPPORT_FILES, RouteAccess.KNOWN_HEAD, audit=Audit("collect", "collected", "the files for a report"))
 async def collect_support_files(request: RequestContext, config_path: Path) -> Result[dict[str, str]]:
     """Collect this head's configuration and journal for support, by file name. Secrets are masked."""
     request.record_outcome(changed=False)

@@ -38,11 +38,14 @@ from agent.files.wire import (
     Totals,
     TrashEntry,
 )
+from agent.web.audit import Audit
 from agent.web.plans import allow_plan_of_files, plan_meta
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import SCOPE, Route, RouteAccess
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
+_FILES = "<{files:if}{files:#file}|{filename}|files>"
+_EMPTY_TRASH_AUDIT = Audit("delete", "deleted", f"{_FILES} from the trash")
 
 
 @Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
@@ -53,14 +56,25 @@ async def list_unused(request: RequestContext, files: FileService) -> Result[lis
     return await asyncio.to_thread(lambda: Result([file.stored_file for file in scan.unused], meta=scan.meta))
 
 
-@Route(REMOVE_UNUSED, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force"), parameters=(SCOPE,))
+@Route(
+    REMOVE_UNUSED,
+    RouteAccess.KNOWN_HEAD,
+    flags=("dry_run", "force"),
+    parameters=(SCOPE,),
+    audit=Audit("move", "moved", "<{files:if}{files:#unused file}|the unused files> to the trash"),
+)
 async def remove_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
     allow_plan_of_files(request)
     return await _remove(request, files, None)
 
 
-@Route(REMOVE_FILES, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force", "overrule", "recursive"))
+@Route(
+    REMOVE_FILES,
+    RouteAccess.KNOWN_HEAD,
+    flags=("dry_run", "force", "overrule", "recursive"),
+    audit=Audit("move", "moved", f"{_FILES} to the trash"),
+)
 async def remove_named(
     request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
 ) -> Result[list[StoredFile]]:
@@ -137,7 +151,11 @@ async def tell_texts(request: RequestContext, references: References) -> Result[
         return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
 
 
-@Route(ACCEPT_EMPTY, RouteAccess.ROOT)
+@Route(
+    ACCEPT_EMPTY,
+    RouteAccess.ROOT,
+    audit=Audit("accept", "accepted", "that the platform has no file of <the kind {object}|one kind>"),
+)
 async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result[str]:
     """Confirm that the platform intentionally has no file of one kind. This expires when it has one again."""
     body = await request.body_as(ACCEPT_EMPTY.body)
@@ -157,7 +175,12 @@ async def list_trash(request: RequestContext, files: FileService) -> Result:
     return Result(map(_trash_entry, trash), meta={**_totals(trash), **plan_meta(request)})
 
 
-@Route(RESTORE_FILES, RouteAccess.KNOWN_HEAD, extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]})
+@Route(
+    RESTORE_FILES,
+    RouteAccess.KNOWN_HEAD,
+    extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]},
+    audit=Audit("restore", "restored", "<{restored}|{filename}|files> from the trash", remainder="not restored"),
+)
 async def restore_files(
     request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
 ) -> Result[list[TrashEntry]]:
@@ -172,13 +195,21 @@ async def restore_files(
     return _trash_result(restored, kept, other_copies=others)
 
 
-@Route(EMPTY_TRASH, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]})
+@Route(
+    EMPTY_TRASH, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]}, audit=_EMPTY_TRASH_AUDIT
+)
 async def empty_trash(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """Delete all files in the trash. `force` does not check whether an object refers to them."""
     return await _empty(request, files, None)
 
 
-@Route(EMPTY_TRASH_PLANNED, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]})
+@Route(
+    EMPTY_TRASH_PLANNED,
+    RouteAccess.LOCAL,
+    flags=("force",),
+    extra_fields={"kept": list[KeptFile]},
+    audit=_EMPTY_TRASH_AUDIT,
+)
 async def delete_planned(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """Delete only those files in the trash that a plan names."""
     allow_plan_of_files(request)

@@ -26,6 +26,7 @@ from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.record import Record
 from agent.records.record_schema import Body, Guard, allow_change
+from agent.web.audit import Audit
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
@@ -33,6 +34,9 @@ from agent.web.router import Route, RouteAccess
 HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.
 _WITNESS_FIELDS = ("description", "state", "url", "joined", "ca_pem")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
+NEW_HEAD = "<{forwarded_to:if}a head|{head_uid:uid}>"
+"""Names a new head in an audit line. In a forwarded request, `head_uid` is the head that was asked."""
+_CHANGE_AUDIT = Audit("change", "changed", "the record of {head_uid}")
 
 
 @Route(LIST_HEADS.described_as(data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
@@ -48,6 +52,7 @@ async def list_heads(request: RequestContext, heads: HeadService, live: LiveConf
     "HeadsWrite",
     status=201,
     has_etag=True,
+    audit=Audit("register", "registered", NEW_HEAD),
 )
 async def create_head(request: RequestContext, heads: HeadService) -> Result:
     """Register a head."""
@@ -100,6 +105,7 @@ async def read_head(request: RequestContext, heads: HeadService) -> Result:
     "HeadsWrite",
     extra_fields={"self": str},
     has_etag=True,
+    audit=_CHANGE_AUDIT,
 )
 async def patch_head(request: RequestContext, heads: HeadService) -> Result:
     """Change some fields of a head. null resets a field to its default."""
@@ -112,20 +118,23 @@ async def patch_head(request: RequestContext, heads: HeadService) -> Result:
     "HeadsWrite",
     extra_fields={"self": str},
     has_etag=True,
+    audit=_CHANGE_AUDIT,
 )
 async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     """Change all fields of a head."""
     return await _change_head(request, heads, heads.replace)
 
 
-@Route(BEGIN_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite")
+@Route(
+    BEGIN_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite", audit=Audit("begin", "began", "the maintenance of {head_uid}")
+)
 async def begin_maintenance(request: RequestContext, heads: HeadService) -> Result[Maintenance]:
     """Begin a head's maintenance. Until its end, the head is not removed as down, and no service is restarted."""
     body = await request.body_as(BEGIN_MAINTENANCE.body)
     return await _set_maintenance(request, heads, parse_duration("duration", body.duration, MAINTENANCE_DURATION))
 
 
-@Route(END_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite")
+@Route(END_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite", audit=Audit("end", "ended", "the maintenance of {head_uid}"))
 async def end_maintenance(request: RequestContext, heads: HeadService) -> Result[Maintenance]:
     """End a head's maintenance."""
     return await _set_maintenance(request, heads, 0.0)

@@ -14,6 +14,8 @@ MAX_VALUE_LENGTH = 2048
 MAX_VALUES = 64
 """The maximum number of values from a list."""
 FILENAME_FACTS = ("filename", "restored")
+WORDING = "wording"
+"""The key of a line's `Wording`. It is not a fact: no output has it as a field."""
 _MAX_SEARCHED = 2 * MAX_VALUE_LENGTH
 """Characters that are searched for secrets. It is more than is kept, because a secret may span the cut."""
 
@@ -28,6 +30,8 @@ def sanitize_facts(facts: Mapping[str, Any]) -> dict[str, Any]:
     """Return numbers, texts and lists of them: of limited length, and without secrets, control characters or None."""
     clean: dict[str, Any] = {}
     for key, value in facts.items():
+        if key == WORDING:
+            continue
         if isinstance(value, list | tuple | set | frozenset):
             items = list(value)
             # Only the number of the further items is shown.

@@ -15,10 +15,10 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from agent.log.facts import MAX_VALUES, sanitize_facts
+from agent.log.facts import MAX_VALUES, WORDING, sanitize_facts
 from agent.log.message_ids import EVENTS
 from agent.log.sanitize import sanitize_lines
-from agent.log.sentence import format_message
+from agent.log.sentence import Wording, format_message
 
 SOCKET = "/run/systemd/journal/socket"
 PRIORITY = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2, "exception": 3}
@@ -34,7 +34,7 @@ Fields = list[tuple[str, str]]
 def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: str, trace: str | None = None) -> Fields:
     """Convert an event and its facts to fields without secrets and control characters. MESSAGE is for a person."""
     known = sanitize_facts(facts)
-    message = build_message(event, known)
+    message = build_message(event, known, facts.get(WORDING))
     fields = [(_field_name(key), value) for key, fact in known.items() for value in _field_values(fact)]
     fields.append(("MESSAGE", f"{message}\n{sanitize_lines(trace)}" if trace else message))
     fields.append(("PRIORITY", str(PRIORITY.get(level, 6))))
@@ -44,10 +44,12 @@ def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: s
     return fields
 
 
-def build_message(event: str, facts: Mapping[str, Any]) -> str:
+def build_message(event: str, facts: Mapping[str, Any], wording: Wording | None) -> str:
     """Return the line for a person. `facts` are sanitized."""
-    declared = EVENTS.get(event)
-    return declared.format(event, facts) if declared else format_message(event, (), facts)
+    templates = EVENTS[event].templates if event in EVENTS else ()
+    if wording:
+        return format_message(wording.opening, (wording.template, *templates), facts)
+    return format_message(event, templates, facts)
 
 
 def encode_datagram(fields: Iterable[tuple[str, str]]) -> bytes:

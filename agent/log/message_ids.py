@@ -4,7 +4,6 @@ Programs filter by these IDs, and the catalogs in systemd/ explain them. If you 
 ID. For a new event, run `systemd-id128 new`. Never use an ID again.
 """
 
-from agent.log.change_sentences import word_change
 from agent.log.sentence import Event
 from agent.log.service_events import SERVICE_EVENTS
 
@@ -35,7 +34,7 @@ EVENTS = {
         "e036cbe5da705df69beba9cb5a72bced", "{reason:text}"
     ),
     "Certificate of a client refused": Event("070e6a9a4815542893de15ac5afaa74c", "{reason:text}"),
-    "Change applied": Event("b44cf3280ead5fe6bfd6e041d991a7f6", _REQUEST, reword=word_change),
+    "Change applied": Event("b44cf3280ead5fe6bfd6e041d991a7f6", _REQUEST),
     "Change of membership failed": Event("3f091c551f915099a3a54e35768c79ec", "{reason:text}"),
     "Change of membership was interrupted: the agent continues it": Event("e5030ef3a34a52629677a84e7584d0a2"),
     "Clean skipped an action": Event("0cd5e2976e8353ceb5c3dbf81340d586", "{kind} {object}: {reason:text}"),

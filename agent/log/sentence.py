@@ -25,7 +25,7 @@ so it must be a constant.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -34,7 +34,7 @@ from agent.base.formatting import format_bytes, format_duration, join_some
 from agent.log.facts import FILENAME_FACTS, MAX_VALUES, Uncut
 from agent.log.head_names import HEAD_NAMES
 
-PLACEHOLDER = r"\{(?P<fact>\w+)(?::(?P<style>[^}]+))?\}"
+PLACEHOLDER = r"\{(?P<fact>\w+)(?::(?P<style>all|text|quote|uid|unit|bytes|duration|#[\w -]+|if))?\}"
 _FIELD_ONLY = frozenset({"audit", "object_systemd_unit"})
 """Facts that `key=value` leaves out."""
 _PLAIN_NAME = r"""[^\s,;"'`\[\]]*[^\s,;"'`\[\].:!?]"""
@@ -44,7 +44,7 @@ _HEAD_OPTIONS = ("--head", "--head-uid", "--peer")
 
 
 class Wording(NamedTuple):
-    """The opening words and the template of one line."""
+    """The opening words and the template of one line, in place of its event's. A log call passes it as `wording`."""
 
     opening: str
     template: str
@@ -53,25 +53,9 @@ class Wording(NamedTuple):
 class Event:
     """The MESSAGE_ID of an event, and the templates of its sentence."""
 
-    def __init__(
-        self, message_id: str, *templates: str, reword: Callable[[Mapping[str, Any]], Wording | None] | None = None
-    ) -> None:
-        """`reword` returns a better wording for the facts of some lines."""
+    def __init__(self, message_id: str, *templates: str) -> None:
         self.message_id = message_id
         self.templates = templates
-        self._reword = reword
-
-    def choose_opening(self, usual: str, facts: Mapping[str, Any]) -> str:
-        """Return the first words of a line."""
-        if self._reword and (wording := self._reword(facts)):
-            return wording.opening
-        return usual
-
-    def format(self, opening: str, facts: Mapping[str, Any]) -> str:
-        """Return the MESSAGE of one line. `facts` are sanitized."""
-        if self._reword and (wording := self._reword(facts)):
-            return format_message(wording.opening, (wording.template, *self.templates), facts)
-        return format_message(opening, self.templates, facts)
 
 
 def format_message(event: str, templates: Sequence[str], facts: Mapping[str, Any]) -> str:

@@ -19,9 +19,8 @@ from typing_extensions import override
 from agent.base.advice import Command, Worded
 from agent.base.probe import Probe
 from agent.log import journald
-from agent.log.facts import sanitize_facts
+from agent.log.facts import WORDING, sanitize_facts
 from agent.log.head_names import HEAD_NAMES
-from agent.log.message_ids import EVENTS
 from agent.log.sanitize import sanitize_lines
 from agent.log.throttle import SUBJECT_QUOTA, LogLine, Quota, subject_of
 from agent.log.writer import SYSLOG_IDENTIFIER, JournalWriter
@@ -97,17 +96,19 @@ def _adapt_advice(
 
 
 def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    facts = {key: value for key, value in event.items() if value is not None and key not in _NOT_FACTS}
-    message = journald.build_message(event["event"], facts)
+    line = dict(event)
+    wording = line.pop(WORDING, None)
+    facts = {key: value for key, value in line.items() if value is not None and key not in _NOT_FACTS}
+    message = journald.build_message(line["event"], facts, wording)
     with contextlib.suppress(OSError), path.open("a", encoding="ascii") as file:
-        file.write(json.dumps({"peer": CALLER.get().get("peer"), **event, "message": message}, default=str) + "\n")
+        file.write(json.dumps({"peer": CALLER.get().get("peer"), **line, "message": message}, default=str) + "\n")
     return event
 
 
 def _reword_event(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Begin a line of the terminal with the same words as that of the journal."""
-    if declared := EVENTS.get(event["event"]):
-        event["event"] = declared.choose_opening(event["event"], event)
+    if wording := event.pop(WORDING, None):
+        event["event"] = wording.opening
     return event
 
 

@@ -34,11 +34,13 @@ from agent.services.wire import (
     ServiceResult,
 )
 from agent.systemd.units import Unit
+from agent.web.audit import Audit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 PAUSE_DURATION = duration(1, 31 * 86400)
+_UNITS = "<{unit:unit}|services>"
 
 
 @Route(LIST_SERVICES, RouteAccess.KNOWN_HEAD)
@@ -65,7 +67,12 @@ async def follow_services(request: RequestContext, supervisor: Supervisor) -> Re
         reader.close()
 
 
-@Route(CHANGE_SERVICES, RouteAccess.KNOWN_HEAD)
+@Route(
+    CHANGE_SERVICES,
+    RouteAccess.KNOWN_HEAD,
+    # Each action has its own line with the result.
+    audit=Audit("<{action}|change>", "asked to <{action}|change>", _UNITS),
+)
 async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Result[list[ServiceResult]]:
     """Start, stop, restart, reload, enable or disable services."""
     actions = await supervisor.parse_request(await request.body())
@@ -131,7 +138,7 @@ def _parse_errors_since(text: str) -> float | None:
     raise InvalidValue("?errors_since must be a time such as 2026-11-24T08:00:00Z")
 
 
-@Route(PAUSE_RESTARTS, RouteAccess.KNOWN_HEAD)
+@Route(PAUSE_RESTARTS, RouteAccess.KNOWN_HEAD, audit=Audit("pause", "paused", f"the restarts of {_UNITS}"))
 async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """Pause the restart policy for some services, or for all."""
     body = await request.body_as(PAUSE_RESTARTS.body)
@@ -139,7 +146,7 @@ async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Res
     return await _set_pause(request, supervisor, body.services, seconds)
 
 
-@Route(RESUME_RESTARTS, RouteAccess.KNOWN_HEAD)
+@Route(RESUME_RESTARTS, RouteAccess.KNOWN_HEAD, audit=Audit("resume", "resumed", f"the restarts of {_UNITS}"))
 async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """Resume the restart policy for some services, or for all."""
     body = await request.body_as(RESUME_RESTARTS.body)

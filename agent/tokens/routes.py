@@ -15,6 +15,7 @@ from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenStore
 from agent.tokens.token_id import read_token_id
 from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, Token, TokenRecord
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
 from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
@@ -26,7 +27,7 @@ MAX_JOIN_LIFESPAN = timedelta(hours=12)
 """The longest lifespan of a token that adds a head."""
 
 
-@Route(MAKE_TOKEN, RouteAccess.ROOT, status=201)
+@Route(MAKE_TOKEN, RouteAccess.ROOT, status=201, audit=Audit("make", "made", "a token"))
 async def make_token(request: RequestContext, token_maker: JwtMaker, token_store: TokenStore) -> Result[Token]:
     """Create a token. Only this response contains it: the audit log has only its id."""
     body = await request.body_as(MAKE_TOKEN.body)
@@ -62,7 +63,7 @@ async def list_tokens(request: RequestContext, token_store: TokenStore) -> Resul
     return Result(await token_store.all(), meta={"unlisted_until": until} if until else {})
 
 
-@Route(REVOKE_TOKEN, RouteAccess.ROOT)
+@Route(REVOKE_TOKEN, RouteAccess.ROOT, audit=Audit("revoke", "revoked", "<the token {token_id}|a token>"))
 async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result[TokenRecord]:
     """Revoke a token on all heads."""
     token_id = read_token_id(request.path_param("id"))

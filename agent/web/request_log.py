@@ -116,8 +116,11 @@ class RequestLogger:
         if isinstance(error, RejectedToken | MissingPermission):
             fields |= {"subject": error.claims.subject, "token_id": error.claims.token_id}
         if error is None:
-            if status < 400:
-                log.info("Change applied" if entry.is_write else "Request forwarded between heads", **fields)
+            if status < 400 and entry.is_write:
+                audit = entry.route.audit if entry.route else None
+                log.info("Change applied", **fields, wording=audit.choose_wording(fields) if audit else None)
+            elif status < 400:
+                log.info("Request forwarded between heads", **fields)
         elif (error.code, status) == ("not-ready", 503) or entry.is_between_agents or self._is_transient(entry, error):
             fields.pop("audit", None)  # Health checks and other agents repeat their requests, and report what lasts.
             log.debug("Request refused", **fields, reason=error.reason)

@@ -12,6 +12,7 @@ from aiohttp import web
 
 from agent.base.endpoint import Data, Endpoint
 from agent.base.errors import MethodNotAllowed, NotFound
+from agent.web.audit import Audit
 from agent.web.event_streams import EVENT_STREAM_TYPE
 from agent.web.request_context import RequestContext, Result
 
@@ -73,6 +74,8 @@ class Route(Generic[Data]):
     """The route changes nothing, although its method is not GET."""
     has_transient_refusals: bool = False
     """Heads repeat the request, and are denied while they join, leave or restart. Only lasting denials are logged."""
+    audit: Audit | None = None
+    """The words of its audit line. Every route that can change something needs them."""
     handler: Handler = _no_handler
 
     def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result[Data]]]) -> UnboundRoute[P]:

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple, TypeGuard
 
+from agent.log.facts import WORDING
+
 AGENT = Path(__file__).parents[2] / "agent"
 LEVELS = {"debug", "info", "warning", "error", "critical", "exception"}
 """The methods of a logger."""
@@ -73,7 +75,7 @@ def _of_file(path: Path) -> Iterator[LogCall]:
         todo = next((keyword.value for keyword in node.keywords if keyword.arg == "todo"), None)
         if isinstance(todo, ast.Name) and todo.id in named:
             todo = ast.Constant(named[todo.id])
-        yield LogCall(where, level, frozenset(_texts(events[0], named)), frozenset(fields), todo)
+        yield LogCall(where, level, frozenset(_texts(events[0], named)), frozenset(fields - {WORDING}), todo)
 
 
 def _is_logger_method(node: ast.AST) -> TypeGuard[ast.Attribute]:

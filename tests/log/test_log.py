@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 import subprocess
@@ -14,8 +15,11 @@ import pytest
 from agent.ctl.host.command_journal import CommandJournal
 from agent.log.journald import build_fields, encode_datagram
 from agent.log.message_ids import MESSAGE_IDS
+from agent.log.sentence import Wording
 
 ROOT = Path(__file__).parents[2]
+REWORDED = """from agent.log.sentence import Wording
+log.info('Change applied', changed=0, wording=Wording('Nothing changed', '{changed:#file}'))"""
 
 
 def logged(
@@ -42,8 +46,24 @@ def test_lines_on_a_terminal_are_plain() -> None:
 
 
 def test_a_terminal_gets_the_outcome_of_a_request_too():
-    text = logged("log.info('Change applied', method='DELETE', route='/head/join', changed=0)")
-    assert "] Nothing changed " in text
+    assert logged(REWORDED).endswith("] Nothing changed changed=0\n")
+
+
+def test_the_copy_has_the_wording_only_in_its_message(tmp_path):
+    copy = tmp_path / "log.json"
+    logged(f"from pathlib import Path\nLogging('info', 'console', copy=Path({str(copy)!r}))\n{REWORDED}")
+    line = json.loads(copy.read_text())
+    assert (line["event"], line["message"]) == ("Change applied", "Nothing changed: 0 files")
+    assert set(line) == {"event", "message", "changed", "level", "timestamp", "peer"}
+
+
+def test_the_journal_has_the_wording_only_in_its_message():
+    facts = {"changed": 0}
+    usual = dict(build_fields("Change applied", "info", facts, "test"))
+    facts["wording"] = Wording("Nothing changed", "{changed:#file}")
+    assert dict(build_fields("Change applied", "info", facts, "test")) == usual | {
+        "MESSAGE": "Nothing changed: 0 files"
+    }
 
 
 def test_level_decides_what_is_kept() -> None:

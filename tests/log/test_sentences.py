@@ -12,13 +12,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.base.advice import Message, Worded, ctl
-from agent.log.change_sentences import CHANGES, word_change
 from agent.log.facts import MAX_VALUE_LENGTH, Uncut
 from agent.log.head_names import HEAD_NAMES
 from agent.log.journald import build_fields
 from agent.log.message_ids import EVENTS
 from agent.log.sentence import PLACEHOLDER
 from tests.log.log_calls import log_calls
+from tests.support.web.routes import ROUTES
 
 TWO = "2" * 32
 THREE = "3" * 32
@@ -27,10 +27,11 @@ TOKEN = jwt.encode({"iss": TWO}, "k" * 32).rpartition(".")[0] + f".{SECRET}"
 EVICT = Message("if it will not return: {}", ctl("heads", "evict", THREE))
 OPERATOR = {"peer": TWO, "on_behalf_of": f"uid 0 on head {TWO}"}
 SENTENCES = [(text, template, {}) for text, event in EVENTS.items() for template in event.templates or ["{reason}"]] + [
-    ("Change applied", word_change(request).template, request)
-    for method, route in map(str.split, CHANGES)
+    ("Change applied", wording.template, {**outcome, "wording": wording})
+    for route in ROUTES
+    if route.audit
     for outcome in ({"changed": 1}, {"changed": 0}, {"forwarded_to": TWO})
-    for request in [{"method": method, "route": route, **outcome}]
+    for wording in [route.audit.choose_wording(outcome)]
 ]
 WRAPPERS = st.sampled_from([str, lambda text: [text, text], Message.of, ValueError])
 ODD_TEXT = st.lists(st.sampled_from("\"'\\`\n\x1b\x9b\u202e\udcff{}<>| .") | st.characters(), max_size=8).map("".join)
@@ -50,9 +51,23 @@ def message(event, facts):
 
 def fill(sentence, value):
     """Return an event, and facts that all have one value."""
-    event, template, route = sentence
+    event, template, outcome = sentence
     names = [fact for fact, _ in re.findall(PLACEHOLDER, template) if fact != "todo"]
-    return event, dict.fromkeys([*names, "peer"], value) | route
+    return event, dict.fromkeys([*names, "peer"], value) | outcome
+
+
+def is_well_formed(template):
+    words = re.sub(r"<([^<>]+)>", r"\1", re.sub(PLACEHOLDER, "fact", template))
+    return set(words).isdisjoint("{}<>")
+
+
+def test_each_template_has_only_known_styles_and_closed_brackets():
+    assert [template for _, template, _ in SENTENCES if not is_well_formed(template)] == []
+
+
+@pytest.mark.parametrize("template", ["{left:duraton}", "<{a}|{b:units}>", "{a:}", "{a:#}", "{a", "<{a}", "<a<{b}>>"])
+def test_a_typo_in_a_template_is_noticed(template):
+    assert not is_well_formed(template)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +135,7 @@ def test_a_sentence_changes_no_field(value, released):
         fields = build_fields(event, "info", {**facts, "unshown": value}, "test")
         for key in {*facts, "unshown"} - {*sentence[2]}:
             assert [text for name, text in fields if name == key.upper()] == released
-        wording = word_change(sentence[2])
+        wording = sentence[2].get("wording")
         assert dict(fields)["MESSAGE"].startswith(wording.opening if wording else event)
 
 

@@ -8,7 +8,7 @@ import subprocess
 import aiohttp
 import pytest
 
-from agent.log.change_sentences import CHANGES
+from agent.files.routes import empty_trash
 from agent.log.journald import build_fields
 from agent.log.message_ids import MESSAGE_IDS
 from tests.support.agents.cluster_heads import cluster_heads
@@ -63,7 +63,7 @@ async def check_changes_once(head, request, body=None):
 
 
 def test_each_audited_route_has_its_sentences():
-    assert set(CHANGES) == {f"{route.method} {route.path}" for route in ROUTES if route.is_write}
+    assert [f"{route.method} {route.path}" for route in ROUTES if route.is_write != bool(route.audit)] == []
 
 
 async def test_a_request_without_anything_to_do_is_no_change(head):
@@ -217,5 +217,6 @@ async def test_both_heads_log_the_outcome_of_a_forwarded_request(tmp_path):
 
 def test_no_outcome_is_claimed_for_a_head_that_reports_none():
     facts = {"method": "DELETE", "route": "/head/files/trash", "forwarded_to": "head2", "local_uid": 0}
+    facts["wording"] = empty_trash.route.audit.choose_wording(facts)
     message = dict(build_fields("Change applied", "info", facts, "test"))["MESSAGE"]
     assert message == "Change forwarded: root asked head2 to delete files from the trash"

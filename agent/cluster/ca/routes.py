@@ -5,6 +5,7 @@ from __future__ import annotations
 from agent.base.progress import Progress
 from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState, RotationResult
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -15,7 +16,7 @@ async def show_ca(request: RequestContext, ca: CaRotation) -> Result[CaState]:
     return Result(await ca.state())
 
 
-@Route(ROTATE_CA, RouteAccess.ROOT)
+@Route(ROTATE_CA, RouteAccess.ROOT, audit=Audit("rotate", "rotated", "the head's CA"))
 async def rotate_ca(request: RequestContext, ca: CaRotation) -> Result[RotationResult]:
     """Replace this head's CA with a new one. The agent restarts."""
     return Result(await ca.rotate())

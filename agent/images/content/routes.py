@@ -21,6 +21,7 @@ from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.images.content.modification_dates import ModificationDates
 from agent.images.content.uploads import UploadService, UploadTarget
+from agent.images.objects.audits import describe_change, describe_creation, name_object
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.images.validation.change_reporter import ChangeReporter
 from agent.images.validation.file_fields import check_filename
@@ -29,6 +30,7 @@ from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectE
 from agent.records.record import Kind, Record
 from agent.records.record_collection import FieldChanged, RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change
+from agent.web.audit import Audit
 from agent.web.file_request import FileBody, MultipartBody, read_file_body
 from agent.web.file_response import FILE_TYPE, check_unchanged, send_file
 from agent.web.request_context import RequestContext, Result
@@ -238,14 +240,25 @@ def _routes_of_field(handlers: _FieldHandlers, schema: RecordSchema, permission:
     endpoints = ObjectEndpoints(schema.kind)
     field = handlers.field
     file = f"{what} of {schema.noun}"
+    target = f"the {field} of {name_object(schema)}"
     read = partial(Route, access=RouteAccess.TOKEN, permission=f"{permission}Read")
     write = partial(_make_write_route, schema, permission)
     return [
         read(
             endpoints.download(field), summary=f"Download {file}", media_types=(FILE_TYPE,), handler=handlers.download
         ),
-        write(endpoints.upload(field), summary=f"Upload {file}. The body is the file", handler=handlers.upload),
-        write(endpoints.unset(field), summary=f"Unset {file}. The file stays", handler=handlers.delete),
+        write(
+            endpoints.upload(field),
+            summary=f"Upload {file}. The body is the file",
+            audit=Audit("upload", "uploaded", target),
+            handler=handlers.upload,
+        ),
+        write(
+            endpoints.unset(field),
+            summary=f"Unset {file}. The file stays",
+            audit=Audit("remove", "removed", target),
+            handler=handlers.delete,
+        ),
         read(endpoints.stat(field), summary=f"Describe {file}", handler=handlers.stat),
     ]
 
@@ -255,8 +268,16 @@ def _routes_of_object(handlers: _MultipartHandlers, schema: RecordSchema, permis
     what = f"{schema.noun} and upload its files, all or nothing"
     write = partial(_make_write_route, schema, permission, file_parts=handlers.fields)
     return [
-        write(endpoints.create_with_files, summary=f"Create {what}", status=201, handler=handlers.create),
-        write(endpoints.patch_with_files, summary=f"Change {what}", handler=handlers.change),
+        write(
+            endpoints.create_with_files,
+            summary=f"Create {what}",
+            status=201,
+            audit=describe_creation(schema),
+            handler=handlers.create,
+        ),
+        write(
+            endpoints.patch_with_files, summary=f"Change {what}", audit=describe_change(schema), handler=handlers.change
+        ),
     ]
 
 

@@ -13,6 +13,7 @@ from agent.base.errors import NotFound
 from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.unused.file_service import FileService
+from agent.images.objects.audits import describe_change, describe_creation, name_object
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.images.validation.change_reporter import ChangeReporter
 from agent.images.validation.registrations import RegistrationChecker
@@ -20,6 +21,7 @@ from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Handler, Route, RouteAccess
 
@@ -81,6 +83,7 @@ def _routes_of_kind(
         summary=f"Create {noun}",
         status=201,
         has_etag=True,
+        audit=describe_creation(schema),
     )
     async def create(request: RequestContext) -> Result:
         body = await request.body()
@@ -111,6 +114,7 @@ def _routes_of_kind(
         write,
         summary=f"Change some fields of {noun}. null resets a field to its default",
         has_etag=True,
+        audit=describe_change(schema),
     )
     async def patch(request: RequestContext) -> Result:
         return await change(request, objects[schema.kind].patch)
@@ -121,11 +125,19 @@ def _routes_of_kind(
         write,
         summary=f"Change all fields of {noun}",
         has_etag=True,
+        audit=describe_change(schema),
     )
     async def replace(request: RequestContext) -> Result:
         return await change(request, objects[schema.kind].replace)
 
-    @Route(endpoints.delete, access, write, summary=f"Delete {noun}, but not its files", has_etag=True)
+    @Route(
+        endpoints.delete,
+        access,
+        write,
+        summary=f"Delete {noun}, but not its files",
+        has_etag=True,
+        audit=Audit("delete", "deleted", name_object(schema)),
+    )
     async def delete(request: RequestContext) -> Result:
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
         return Result(record.uid, meta=await reporter.describe(request, record, None))

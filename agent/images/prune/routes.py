@@ -11,11 +11,18 @@ from agent.images.wire import (
     PruneResult,
     UndoResult,
 )
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 
-@Route(PRUNE, RouteAccess.TOKEN, "ImagesWrite", flags=("dry_run", "nowait"))
+@Route(
+    PRUNE,
+    RouteAccess.TOKEN,
+    "ImagesWrite",
+    flags=("dry_run", "nowait"),
+    audit=Audit("prune", "pruned", "<{images:if}{images:#image}|images>"),
+)
 async def prune_images(request: RequestContext, pruner: Pruner) -> Result[PruneResult]:
     """Delete the images that have been unused for `older_than`, but not their files. With `images`, only those."""
     body = await request.body_as(PRUNE.body)
@@ -26,7 +33,12 @@ async def prune_images(request: RequestContext, pruner: Pruner) -> Result[PruneR
     return Result(result)
 
 
-@Route(UNDO_PRUNE, RouteAccess.TOKEN, "ImagesWrite")
+@Route(
+    UNDO_PRUNE,
+    RouteAccess.TOKEN,
+    "ImagesWrite",
+    audit=Audit("undo", "undid", "a prune of images", remainder="not restored"),
+)
 async def restore_images(request: RequestContext, pruner: Pruner) -> Result[UndoResult]:
     """Undo a prune of this head: restore its images and their files."""
     body = await request.body_as(UNDO_PRUNE.body)

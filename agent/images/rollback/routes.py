@@ -7,11 +7,19 @@ from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.service import RollbackService
 from agent.images.validation.file_fields import check_filename
 from agent.images.wire import FIND_FILE, ROLL_BACK, Rollback
+from agent.web.audit import Audit
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route(ROLL_BACK, RouteAccess.TOKEN, "BootConfigsWrite", flags=("dry_run",), has_etag=True)
+@Route(
+    ROLL_BACK,
+    RouteAccess.TOKEN,
+    "BootConfigsWrite",
+    flags=("dry_run",),
+    has_etag=True,
+    audit=Audit("roll back", "rolled back", "the boot configuration <{name}|{object}><: {fields:all}>"),
+)
 async def roll_back(request: RequestContext, rollbacks: RollbackService) -> Result[Rollback]:
     """Roll back the last change of a boot configuration's kernel, initramfs, image and cmdline."""
     return await rollbacks.roll_back(request)
