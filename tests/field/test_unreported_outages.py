@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.booted.unit_files import SLEEP, unit_files
 from tests.support.heads import Head
-from tests.support.heads.head import wait_for
+from tests.support.heads.head import CONFIG, wait_for
 
 pytestmark = pytest.mark.release
 
@@ -43,3 +43,26 @@ def test_a_daemon_stays_down_because_its_configuration_came_late(head: Head) -> 
         units.wait_finding(name, "ConditionPathExists=/run/late.conf")
         head.run("sh", "-ec", finding["command"])
         assert units.finding(name) is None
+
+
+def test_the_other_advice_accepts_a_standby_and_supervises_a_part(fresh) -> None:
+    head = fresh()
+    head.start_agent()
+    with unit_files(head) as units:
+        head.write("/run/primary", "")
+        standby = units.run("clusterware-standby", SLEEP, "ConditionPathExists=/run/primary")
+        units.wait_seen_up(standby)
+        head.run("sh", "-ec", f"rm /run/primary; systemctl restart {standby}")
+        head.run("cw-headctl", "status", "--ignore", units.wait_finding(standby, "ignore")["id"], check=False)
+        assert "/run/primary" not in head.run("cw-headctl", "status", check=False).stdout
+
+        group = units.run("clusterware-group", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
+        part = units.run("database", SLEEP, f"PartOf={group}.service")
+        head.systemctl("kill", "--signal=KILL", part)
+        head.run("sh", "-ec", units.wait_finding(group, f"add {part} there")["command"])
+        head.write(CONFIG, f"{head.path(CONFIG).read_text()}[services]\npatterns = clusterware*, {part}\n")
+        head.run("cw-headctl", "setup", check=False)
+        units.wait_seen_up(part)
+        pid = units.pid(part)
+        head.systemctl("kill", "--signal=KILL", part)
+        units.wait_restarted(part, pid)
