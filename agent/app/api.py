@@ -7,9 +7,8 @@ from functools import partial
 
 from agent.base.addresses import own_addresses
 from agent.compat.routes import with_old_names
-from agent.feature import Feature, Runtime
+from agent.feature import Core, Feature, Runtime
 from agent.files.references.service import References
-from agent.peers.head_registry import HeadRegistry
 from agent.tls.peer_certificate import PeerCertificate
 from agent.web import metrics_routes
 from agent.web.application import ApiApplication
@@ -25,22 +24,24 @@ from agent.web.token_claims import VerifyToken
 
 def build_api(
     runtime: Runtime,
+    core: Core,
     features: Sequence[Feature],
-    registry: HeadRegistry,
     references: References,
     cluster: ClusterAccess,
     verify_token: VerifyToken,
     on_stop: Callable[[], None],
 ) -> ApiApplication:
     """Add GET /metrics, GET /openapi.json, and the names of earlier releases. `on_stop` runs when the server stops."""
-    live, members = runtime.live, lambda: registry.members
-    http_metrics, limits, streams = HttpMetrics(), ConnectionLimits(), EventStreams()
-    registry.on_change(streams.recheck)
+    live = runtime.live
+    http_metrics = HttpMetrics()
+    limits = ConnectionLimits()
+    streams = EventStreams()
+    core.registry.on_change(streams.recheck)
     metrics = [source for feature in features for source in feature.metrics]
     routes = [
         *(route for feature in features for route in feature.routes),
         *metrics_routes.routes([*metrics, partial(request_metrics, http_metrics, limits, streams)]),
     ]
-    authorizer = Authorizer(live, members, verify_token, PeerCertificate.from_der, own_addresses, runtime.clock)
-    served = with_document(with_old_names(routes, references, members))
+    authorizer = Authorizer(live, core.members, verify_token, PeerCertificate.from_der, own_addresses, runtime.clock)
+    served = with_document(with_old_names(routes, references, core.members))
     return ApiApplication(served, authorizer, live, cluster, http_metrics, limits, streams, on_stop)

@@ -7,10 +7,9 @@ from collections.abc import Awaitable, Callable
 from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Dependency
 from agent.cluster.lifecycle.database_manager import DatabaseManager
-from agent.feature import Runtime
+from agent.feature import Core, Runtime
 from agent.files.unused.file_service import FileService
 from agent.heads.own_certificate import CertificateService
-from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.store import EtcdStore
 from agent.records.sqlite.database_file import UNSUPPORTED_SQLITE
 from agent.services.build import Services
@@ -18,13 +17,15 @@ from agent.services.build import Services
 
 def list_dependencies(
     runtime: Runtime,
+    core: Core,
     services: Services,
     database: DatabaseManager,
-    registry: HeadRegistry,
     certificate: CertificateService,
     files: FileService,
 ) -> list[Dependency]:
     """Return the dependencies that the agent has in its mode."""
+    records = core.records
+    registry = core.registry
 
     async def files_problem() -> Text | None:
         return None if registry.is_witness else await files.problem()  # A witness has no file store.
@@ -33,13 +34,13 @@ def list_dependencies(
         return runtime.units.todo or services.supervisor.table.todo
 
     def database_todo() -> Text | None:
-        if isinstance(database.store, EtcdStore) and database.store.is_full:
+        if isinstance(records, EtcdStore) and records.is_full:
             return Message("free space with `{}`", ctl("database", "clean"))
         return UNSUPPORTED_SQLITE and "install a newer SQLite, then restart the agent"
 
     dependencies = (
         Dependency("systemd", _as_async(lambda: services.supervisor.problem), systemd_todo),
-        Dependency("database", _as_async(lambda: None if registry.problem else database.store.problem), database_todo),
+        Dependency("database", _as_async(lambda: None if registry.problem else records.problem), database_todo),
         Dependency("database member", _as_async(lambda: database.etcd.problem if database.etcd is not None else None)),
         Dependency("files", files_problem),
         Dependency("certificate", _as_async(lambda: certificate.problem)),

@@ -6,7 +6,6 @@ from functools import partial
 
 from agent.base.addresses import own_subnets
 from agent.base.advice import Text
-from agent.base.state_directory import StateDirectory
 from agent.cluster import removal_routes
 from agent.cluster.ca import routes as ca_routes
 from agent.cluster.ca.rotation import CaRotation
@@ -24,13 +23,12 @@ from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lifecycle.diverged_member import restart_if_diverged
 from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.routes import routes
-from agent.database.backups import BackupManager
-from agent.feature import Feature, Periodic, Runtime
+from agent.copies.build import Copies
+from agent.database.build import DatabaseMaintenance
+from agent.feature import Core, Feature, Periodic, Runtime
 from agent.heads.build import Heads
 from agent.heads.own_certificate import CertificateService
-from agent.heads.sole_files import FindSoleFiles
 from agent.peers.clone_check import check_not_cloned
-from agent.peers.head_registry import HeadRegistry
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
 
@@ -55,17 +53,19 @@ class Cluster(Feature, frozen=True, kw_only=True):
 
 def build_cluster(
     runtime: Runtime,
+    core: Core,
     database: DatabaseManager,
-    registry: HeadRegistry,
     certificate: CertificateService,
     heads: Heads,
-    backups: BackupManager,
-    state_disk: StateDirectory,
-    find_sole_files: FindSoleFiles,
+    maintenance: DatabaseMaintenance,
+    copies: Copies,
 ) -> Cluster:
-    """`database` and `registry` are those that `open_membership` returned."""
+    """`database` is the one that `open_membership` returned."""
     clock = runtime.clock
-    store = database.store
+    records = core.records
+    registry = core.registry
+    backups = maintenance.backups
+    find_sole_files = copies.surveyor.sole_files
     etcd = database.etcd
     client = PinnedCaClient(clock)
 
@@ -81,7 +81,7 @@ def build_cluster(
         runtime.disks,
         database.memberships,
         database.membership,
-        store,
+        records,
         database,
         registry,
         JoinClient(client, clock, advise_ports),
@@ -92,7 +92,7 @@ def build_cluster(
         site_etcd=database.uses_site_etcd,
     )
     join_server = JoinServer(
-        store,
+        records,
         registry,
         client,
         clock,
@@ -101,10 +101,10 @@ def build_cluster(
         site_etcd=database.uses_site_etcd,
     )
     view = heads.service.observed_view
-    vote = VoteKeeper(etcd.cluster, registry, store, view, etcd.remove_own_member) if etcd is not None else None
+    vote = VoteKeeper(etcd.cluster, registry, records, view, etcd.remove_own_member) if etcd is not None else None
     interruptions = Interruptions(etcd.cluster, database.etcd_unit, registry, heads.lock, clock) if etcd else None
     rotation = CaRotation(runtime.disks, database, registry, client, backups, runtime.restart, vote, interruptions)
-    clock_check = ClockCheck(store, heads.peer_clocks.find_wrong_clock)
+    clock_check = ClockCheck(records, heads.peer_clocks.find_wrong_clock)
     periodic = []
     if certificate.renewer is not None:
         periodic.append(Periodic("CA rotation", ROTATION_INTERVAL, rotation.reconcile, rotation.changed, may_wait=True))
@@ -129,7 +129,7 @@ def build_cluster(
                 heads.service,
                 join_server,
                 etcd,
-                store,
+                records,
                 database.identity,
                 registry,
                 runtime.run_id,
@@ -139,10 +139,10 @@ def build_cluster(
             ),
             *removal_routes.routes(heads.service, membership, find_sole_files),
             *ca_routes.routes(rotation),
-            *peer_routes.routes(etcd, store),
+            *peer_routes.routes(etcd, records),
         ],
-        checks=cluster_checks(database, heads.service, registry, interruptions, state_disk, clock),
-        metrics=[partial(member_metrics, database.members, lambda: store.has_quorum)],
+        checks=cluster_checks(database, heads.service, registry, interruptions, maintenance.state_disk, clock),
+        metrics=[partial(member_metrics, database.members, lambda: records.has_quorum)],
         tasks=[membership.raise_bugs, partial(clock_check.run, runtime.loops)],
         periodic=periodic,
     )

@@ -5,8 +5,7 @@ from __future__ import annotations
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.doctor.doctor import DoctorCheck
-from agent.feature import Feature, Periodic, Runtime
-from agent.peers.head_registry import HeadRegistry
+from agent.feature import Core, Feature, Periodic, Runtime
 
 UPGRADE_INTERVAL = 60.0
 """Seconds. What an upgrade waits for runs the loop at once."""
@@ -18,20 +17,20 @@ class Upgrade(Feature, frozen=True, kw_only=True):
     records: UpgradedRecords
 
 
-async def build_upgrade(runtime: Runtime, database: DatabaseManager, registry: HeadRegistry) -> Upgrade:
+async def build_upgrade(runtime: Runtime, core: Core, database: DatabaseManager) -> Upgrade:
     """Look for old databases, and add their objects if that is possible at once."""
-    records = UpgradedRecords(
+    upgraded = UpgradedRecords(
         runtime.disks,
         runtime.live.config,
-        database.store,
+        core.records,
         database.membership_directory,
-        lambda: registry.members,
+        core.members,
         database.identity,
         runtime.clock,
     )
-    await records.start()
+    await upgraded.start()
     return Upgrade(
-        records=records,
-        checks=[DoctorCheck("upgrade", records.check)],
-        periodic=[Periodic("upgrade", UPGRADE_INTERVAL, records.reconcile, wake=records.changed)],
+        records=upgraded,
+        checks=[DoctorCheck("upgrade", upgraded.check)],
+        periodic=[Periodic("upgrade", UPGRADE_INTERVAL, upgraded.reconcile, wake=upgraded.changed)],
     )

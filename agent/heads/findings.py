@@ -71,7 +71,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
 
     heads: HeadService
     members: Callable[[], ClusterMembers]
-    store: RecordStore
+    records: RecordStore
     detector: FailureDetector
     firewall: FirewallCheck
     peers: HttpPeerClient
@@ -150,11 +150,11 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
 
     async def _examine_split(self) -> DoctorCheckResult:
         """Check whether the cluster has split after a recovery."""
-        if self.heads.problem or self.store.problem:  # Other findings have the reason.
+        if self.heads.problem or self.records.problem:  # Other findings have the reason.
             return DoctorCheckResult([], is_complete=False)
         down = [head.uid for head in self.heads.list_down()]
         departed, returned = await find_split_heads(
-            self.store, self.pinned_ca_client, self.members(), down, self.clock.now()
+            self.records, self.pinned_ca_client, self.members(), down, self.clock.now()
         )
         return DoctorCheckResult(check_split(departed, returned), unknown_subjects=down)
 

@@ -6,9 +6,7 @@ from datetime import datetime
 from pathlib import Path
 
 from agent.config.auto_file import SSH_KEY
-from agent.feature import Feature, Runtime
-from agent.peers.head_registry import HeadRegistry
-from agent.records.record_store import RecordStore
+from agent.feature import Core, Feature, Runtime
 from agent.tokens.expiry import ExpiryWatch
 from agent.tokens.findings import token_checks
 from agent.tokens.jwt import JwtMaker, JwtVerifier
@@ -23,15 +21,13 @@ class Tokens(Feature, frozen=True, kw_only=True):
     verify: VerifyToken
 
 
-def build_tokens(
-    runtime: Runtime, store: RecordStore, registry: HeadRegistry, ssh_key_path: Path, unlisted_end: datetime | None
-) -> Tokens:
+def build_tokens(runtime: Runtime, core: Core, ssh_key_path: Path, unlisted_end: datetime | None) -> Tokens:
     """Until `unlisted_end`, tokens of an earlier version may be valid."""
     key_origin = runtime.live.config.cite(SSH_KEY)
-    maker = JwtMaker(runtime.disks, ssh_key_path, lambda: registry.members, runtime.clock, key_origin)
+    maker = JwtMaker(runtime.disks, ssh_key_path, core.members, runtime.clock, key_origin)
     expiry = ExpiryWatch(JwtVerifier().verify)
     return Tokens(
         verify=expiry.verify,
-        routes=routes(maker, TokenStore(store, registry, runtime.clock, unlisted_end)),
-        checks=token_checks(runtime.disks, runtime.live, expiry, lambda: registry.members, runtime.clock),
+        routes=routes(maker, TokenStore(core.records, core.registry, runtime.clock, unlisted_end)),
+        checks=token_checks(runtime.disks, runtime.live, expiry, core.members, runtime.clock),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -17,6 +18,7 @@ from agent.heads.eviction import reason_to_keep as keep_reason
 from agent.heads.service import EVICTION_TIMEOUT
 from agent.heads.wire import KeptHead
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.heads.head_records import HeadRecords, body
@@ -70,11 +72,33 @@ def test_the_error_without_a_quorum_names_the_next_command() -> None:
     assert refused.value.code == "no-quorum"
 
 
-async def cluster(
-    members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None, **parts: Any
-) -> HeadRecords:
+async def no_members() -> Sequence[EtcdMemberStatus]:
+    return ()
+
+
+async def has_no_member(uid: str) -> bool:
+    return False
+
+
+@dataclass
+class FakeEtcd:
+    """`EtcdMembers` with the answers of a test."""
+
+    list_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] = no_members
+    has_member: Callable[[str], Awaitable[bool]] = has_no_member
+    votes_to_remove: list[str] = field(default_factory=list)
+
+    async def members(self, *, probe: bool = False) -> Sequence[EtcdMemberStatus]:
+        assert probe, "a decision needs the present health of the members"
+        return await self.list_members()
+
+    async def remove_second_vote(self, lock: MaintenanceLock, uid: str) -> None:
+        self.votes_to_remove.append(uid)
+
+
+async def cluster(**parts: Any) -> HeadRecords:
     """Three heads, one of them down."""
-    records = await HeadRecords(members=members, **parts).start()
+    records = await HeadRecords(**parts).start()
     for uid in (PEER, OTHER):
         await records.service.register(body(uid))
     records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: HeadStatus(HeadState.UP)})
@@ -122,7 +146,8 @@ async def test_a_head_that_the_quorum_needs_is_kept() -> None:
             for uid, healthy in ((ME, True), (PEER, True), (OTHER, False))
         ]
 
-    records = await cluster(members)
+    etcd = FakeEtcd(members)
+    records = await cluster(etcd=etcd)
     with pytest.raises(Conflict, match="lose its quorum") as refused:
         await records.service.remove(PEER)
     assert refused.value.code == "quorum"
@@ -130,19 +155,16 @@ async def test_a_head_that_the_quorum_needs_is_kept() -> None:
     assert (done.removed, [row.uid for row in done.kept]) == ([], [PEER])
     await records.service.remove(OTHER)
     assert set(records.membership.members.heads) == {ME, PEER}
+    assert etcd.votes_to_remove == [OTHER]
 
 
 async def test_a_head_that_returns_during_the_removal_is_kept() -> None:
-    asked = 0
-
     async def members() -> Sequence[EtcdMemberStatus]:
-        nonlocal asked
-        asked += 1
-        if asked == 2:
+        if PEER not in records.membership.members.heads:
             records.see(QuorumState.MAJORITY, dict.fromkeys((ME, OTHER), HeadStatus(HeadState.UP)))
         return [EtcdMemberStatus(ME, "https://me", healthy=True)]
 
-    records = await cluster(members)
+    records = await cluster(etcd=FakeEtcd(members))
     records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: DOWN})
     done = await records.service.remove_down()
     assert [row.uid for row in done.removed] == [PEER]
@@ -156,7 +178,7 @@ async def test_removed_heads_are_reported_if_the_quorum_is_lost_before_the_last_
             raise Unavailable("no quorum")
         return [EtcdMemberStatus(ME, "https://me", healthy=True)]
 
-    records = await cluster(members)
+    records = await cluster(etcd=FakeEtcd(members))
     records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: DOWN})
     done = await records.service.remove_down()
     assert ([row.uid for row in done.removed], done.kept) == ([PEER], [KeptHead(OTHER, "no quorum")])
@@ -303,7 +325,7 @@ async def test_an_eviction_is_not_done_while_the_head_has_a_member(*, deletes_it
         records.clock.move(EVICTION_TIMEOUT)
         return True
 
-    records = await cluster(has_member=has_member)
+    records = await cluster(etcd=FakeEtcd(has_member=has_member))
     records.store.on_change(lambda _kinds: records.clock.move(EVICTION_TIMEOUT))
     with pytest.raises(TimedOut, match="still has its etcd member"):
         await records.service.remove(PEER)

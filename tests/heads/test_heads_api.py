@@ -20,6 +20,7 @@ from agent.tls.cluster_members import ClusterMembers, Head
 from tests.heads.head_records import body
 from tests.heads.no_detector import view_without_detector
 from tests.support.fakes.cluster_members import ME, OTHER, PEER
+from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
@@ -50,7 +51,7 @@ async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSe
     async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         registry = HeadRegistry(store, ME, clock)
         await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
-        heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+        heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
         async with (
             served(tmp_path / "socket", agent_routes(heads=heads, members=lambda: registry.members)),
             client(tmp_path / "socket") as session,

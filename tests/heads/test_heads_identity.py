@@ -20,6 +20,7 @@ from agent.peers.head_status import ClusterView, QuorumState
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.request_context import Caller
+from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.keys.ssh import pair
 from tests.support.web.http import AllowAll, client, served
@@ -56,7 +57,7 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
     store, clock = MemoryStore(), SystemClock()
     registry = HeadRegistry(store, ME, clock)
     await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
-    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
     path = tmp_path / "socket"
     routes = agent_routes(heads=heads, members=lambda: registry.members, join_server=None)
     async with (

@@ -17,6 +17,7 @@ from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.fakes.clock import StillClock
+from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.keys.ssh import pair
 from tests.support.web.http import client, served
@@ -41,7 +42,7 @@ async def http(tmp_path: Path, clock: StillClock) -> AsyncIterator[aiohttp.Clien
     store = MemoryStore()
     registry = HeadRegistry(store, ME, clock)
     await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=make_ca(ME).certificate_pem))
-    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
     await heads.register({"uid": PEER, "ssh_public": pair("ed25519", 1).public})
     path = tmp_path / "socket"
     async with served(path, agent_routes(heads=heads, members=lambda: registry.members)), client(path) as session:

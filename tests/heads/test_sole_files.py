@@ -20,6 +20,7 @@ from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.web.http import client, served
 from tests.support.web.routes import agent_routes
@@ -50,7 +51,7 @@ async def http(heads: ThreeStores, tmp_path: Path) -> AsyncIterator[aiohttp.Clie
     await store.commit(*(Put(Kind.HEAD, uid, msgspec.to_builtins(heads.records[uid])) for uid in (TWO, THREE)))
     await registry.load()
     live, find = heads.files[ONE].live, heads.surveyor[ONE].sole_files
-    service = HeadService(store, registry, heads.clock, view, live)
+    service = HeadService(store, registry, heads.clock, view, live, make_lock(store))
     routes = agent_routes(
         heads=service, find_sole_files=find, members=lambda: registry.members, membership=SimpleNamespace(leave=leave)
     )
