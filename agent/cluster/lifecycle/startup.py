@@ -63,7 +63,7 @@ async def open_membership(
     tls = _site_tls(config, membership) if config.etcd.endpoints else HeadsTlsProvider(identity, members, clock.now)
     client = None
     etcd: MemberSupervisor | None = None
-    store: SqliteStore | EtcdStore
+    records: SqliteStore | EtcdStore
     if membership.engine == ETCD:
         client = EtcdClient(
             config.etcd.endpoints,
@@ -74,33 +74,51 @@ async def open_membership(
         )
         runtime.stack.push_async_callback(client.close)
         opening = EtcdStore.open(
-            runtime.disks, client, config.head.uid, clock, directory.records_path, runtime.loops,
-            backups=state / "backups", wait=0.0,
+            runtime.disks,
+            client,
+            config.head.uid,
+            clock,
+            directory.records_path,
+            runtime.loops,
+            backups=state / "backups",
+            wait=0.0,
             must_flush=lambda: etcd is not None and etcd.cluster.may_have_two_voters,
-        )  # fmt: skip
-        store = await runtime.stack.enter_async_context(opening)
+        )
+        records = await runtime.stack.enter_async_context(opening)
     else:
         await _stop_unused_member(unit)
-        store = await runtime.stack.enter_async_context(runtime.open_sqlite(directory.records_path, state / "backups"))
+        records = await runtime.stack.enter_async_context(
+            runtime.open_sqlite(directory.records_path, state / "backups")
+        )
     await runtime.disks.state.run(memberships.remove_unused)
 
     clone_guard = CloneGuard(runtime, identity, members)
     registry: HeadRegistry = HeadRegistry(
-        store, config.head.uid, clock, shared=membership.engine == ETCD, check_write=clone_guard.check_write
+        records, config.head.uid, clock, shared=membership.engine == ETCD, check_write=clone_guard.check_write
     )
     if isinstance(loop := asyncio.get_running_loop(), EventLoop):
         registry.on_change(lambda known: loop.remember_addresses(known.addresses_by_host))
     if client is not None and not config.etcd.endpoints:
         etcd = MemberSupervisor(
-            runtime.disks, config, directory, membership, client, unit, peer_files, identity, registry, store,
-            PinnedCaClient(clock), clock,
-        )  # fmt: skip
+            runtime.disks,
+            config,
+            directory,
+            membership,
+            client,
+            unit,
+            peer_files,
+            identity,
+            registry,
+            records,
+            PinnedCaClient(clock),
+            clock,
+        )
 
     await _load_heads(registry)  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
     if etcd is not None:
         await _start_member(runtime.disks, config, etcd, unit, clone_guard)
-    if isinstance(store, EtcdStore):
-        await store.wait_for_quorum()
+    if isinstance(records, EtcdStore):
+        await records.wait_for_quorum()
         with contextlib.suppress(AgentError):
             await registry.load()
     server_tls = await certificate.enable_tls(registry)
@@ -112,7 +130,7 @@ async def open_membership(
         memberships,
         directory,
         membership,
-        store,
+        records,
         unit,
         peer_files,
         tls,
