@@ -1,4 +1,4 @@
-"""The oldest versions of other software that the agent supports. docs/reference/installation.md has the same table."""
+"""The oldest supported versions of other software. docs/reference/supported-systems.md has the same table."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def test_a_version_is_read_as_its_program_prints_it(name: str, supported: str, o
 
 def test_the_manual_has_the_same_minimums() -> None:
     section = (
-        (ROOT / "docs/reference/installation.md")
+        (ROOT / "docs/reference/supported-systems.md")
         .read_text()
         .partition("## Supported versions")[2]
         .partition("\n## ")[0]

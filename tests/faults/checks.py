@@ -1,4 +1,4 @@
-"""The four checks that the tests apply to each fault of a dependency. docs/reference/faults.md has the promises.
+"""The four checks for each fault of a dependency. docs/reference/dependency-failures.md has the promises.
 
 1. Within a minute, `status` names the dependency and the next step. One that is only slow raises no finding.
 2. The features that do not use it still work, and the agent leaks no threads, descriptors or memory.

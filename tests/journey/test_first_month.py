@@ -71,7 +71,7 @@ def test_the_first_month(tmp_path):
             "how-to/clean-up.md": month.clean_up,
             "how-to/call-the-api.md": month.call_the_api,
             "how-to/recover.md": month.recover,
-            "how-to/upgrade.md": month.upgrade_and_remove,
+            "how-to/upgrade-or-remove.md": month.upgrade_and_remove,
         }
         assert {f"how-to/{path.name}" for path in (ROOT / "docs/how-to").iterdir()} - set(pages) == ALTERNATIVES
         for name, follow in pages.items():
