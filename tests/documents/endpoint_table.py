@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.web.routes import ROUTES
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "endpoints.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "api.md"
 BEGIN, END = "<!-- endpoints: begin -->", "<!-- endpoints: end -->"
 
 _CALLERS = {
@@ -45,7 +45,7 @@ def _caller(route: Route) -> str:
 
 def _caller_section(caller: str, routes: Sequence[Route]) -> str:
     rows = [f"| {_endpoint(route)} | {route.summary} |" for route in routes]
-    return "\n".join([f"## {caller}", "", "| endpoint | what |", "|---|---|", *rows])
+    return "\n".join([f"### {caller}", "", "| endpoint | what |", "|---|---|", *rows])
 
 
 def _objects_section(routes: Sequence[Route]) -> str:
@@ -53,7 +53,7 @@ def _objects_section(routes: Sequence[Route]) -> str:
     for route in routes:
         by_permission.setdefault(f"{route.permission}", []).append(_endpoint(route))
     rows = [f"| `{permission}` | {', '.join(endpoints)} |" for permission, endpoints in by_permission.items()]
-    return "\n".join(["## Objects", "", _OBJECTS, "", "| token with | endpoints |", "|---|---|", *rows])
+    return "\n".join(["### Objects", "", _OBJECTS, "", "| token with | endpoints |", "|---|---|", *rows])
 
 
 def _endpoint(route: Route) -> str:
