@@ -17,6 +17,8 @@ SECONDS = 90.0
 _WATCHED = re.compile(r"clusterware|cw-headctl|nginx|dnsmasq")
 """The units and programs whose warnings count. Others are about the container."""
 _SOURCES = ("_SYSTEMD_UNIT", "UNIT", "SYSLOG_IDENTIFIER")
+_TROUBLESHOOTING = ("how-to/troubleshoot.md", "reference/messages.md")
+"""Where she looks up a warning that her page does not explain."""
 
 
 class Reader:
@@ -32,7 +34,7 @@ class Reader:
 
     @contextlib.contextmanager
     def reads(self, name: str) -> Iterator[Page]:
-        """Follow a page. Afterwards all of it was used, `status` is well, and the page explains each warning."""
+        """Follow a page. Afterwards all of it was used, `status` is well, and the manual explains each warning."""
         print(f"\n=== {name}")
         self.page = Page(name)
         self._explained = []
@@ -83,8 +85,9 @@ class Reader:
             print(f"skipped, because {because}: {self.page.command(words).text}")
 
     def expects(self, warning: str, *, because: str) -> None:
-        """Accept the warnings that match a pattern. `because` are the words with which the page explains them."""
-        assert self.page.says(because), f"{self.page.name} does not say: {because}"
+        """Accept the warnings that match a pattern. Her page or a troubleshooting page must say `because`."""
+        pages = [self.page, *map(Page, _TROUBLESHOOTING)]
+        assert any(page.says(because) for page in pages), f"none of {[page.name for page in pages]} says: {because}"
         self._explained.append(re.compile(warning))
 
     def edits(self, head: Head, settings: str) -> None:

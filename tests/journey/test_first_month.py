@@ -172,7 +172,7 @@ class Month:
         assert "1 may fail" in she.types("cw-headctl status")
         assert "chronyd" in she.types("--head head2 services")
         assert "head3" in she.types("--all-heads services")
-        she.expects(HEAD3_IS_REFUSED, because="it has no quorum, and the others that they refuse it")
+        she.expects(HEAD3_IS_REFUSED, because="A removed head that still runs has no quorum, and is refused")
         she.expects(REMOVED_ETCD_PANICS, because="its etcd panics as it ends")
         she.types("cw-headctl leave", three)
         self.settle(one, two)
@@ -381,9 +381,9 @@ class Month:
         for words in ("cw-headctl ca", "api=", "auth=", "cert="):
             she.types(words)
         assert data("/head/peerurl")["cluster"] == one.api("GET", "/head/peerurl").data["cluster"]
-        she.expects(f"{HEAD_IS_DOWN}|Head removed|{MEMBERSHIP}", because="goes down, is removed, joins or leaves")
+        she.expects(f"{HEAD_IS_DOWN}|Head removed|{MEMBERSHIP}", because="each head that goes down or is removed")
         she.expects(HEAD3_IS_REFUSED, because="A removed head that still runs has no quorum, and is refused")
-        she.expects(REMOVED_ETCD_PANICS, because="panic as it ends")
+        she.expects(REMOVED_ETCD_PANICS, because="its etcd panics as it ends")
         self.lose(three)
         assert [head["uid"] for head in data('"$auth" https://head2:52390/heads/down')] == [three.uid]
         assert three.uid in str(data("DELETE https://head2:52390/heads/down"))
