@@ -103,6 +103,33 @@ def test_every_document_is_linked() -> None:
     assert {*DOCUMENTS} - reached == set()
 
 
+def test_the_index_links_to_every_page() -> None:
+    index = ROOT / "docs/README.md"
+    linked = {index.parent / said.text.partition("#")[0] for said in links(index)}
+    unlinked = {page for page in index.parent.rglob("*.md") if linked.isdisjoint((page, page.parent))}
+    assert unlinked == {index}
+
+
+@pytest.mark.parametrize(
+    ("page", "anchor"),
+    [
+        ("messages.md", "new-ssh-host-keys"),
+        ("metrics.md", "alerts"),
+        ("services.md", "restarts-of-failed-services"),
+        ("upgrades.md", "going-back"),
+    ],
+)
+def test_pages_that_a_release_has_named_stay(page: str, anchor: str) -> None:
+    """Findings, the journal's catalog and the alert rules name them, and old copies of those outlast an upgrade."""
+    assert anchor in anchors(ROOT / "docs/reference" / page)
+
+
+def test_the_map_has_each_folder_of_tests_without_a_counterpart() -> None:
+    listed = re.findall(r"(?m)^\| `tests/(\w+)` \|", (ROOT / "CONTRIBUTING.md").read_text())
+    folders = {path.parent.name for path in ROOT.glob("tests/*/*.py")}
+    assert {name for name in folders if not (ROOT / "agent" / name).is_dir()} <= {*listed}
+
+
 def test_commands_in_messages_are_valid(capsys: pytest.CaptureFixture[str]) -> None:
     output = [found for source in MESSAGES for found in commands(advice(source), "cw-headctl")]
     for said, words in output:
