@@ -105,7 +105,7 @@ def test_every_document_is_linked() -> None:
 
 def test_the_index_links_to_every_page() -> None:
     index = ROOT / "docs/README.md"
-    linked = {index.parent / said.text.partition("#")[0] for said in links(index)}
+    linked = {index.parent / said.text.partition("#")[0] for said in links(index) if not said.text.startswith("#")}
     unlinked = {page for page in index.parent.rglob("*.md") if linked.isdisjoint((page, page.parent))}
     assert unlinked == {index}
 
