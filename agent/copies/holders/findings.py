@@ -309,9 +309,16 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
 def _find_upload_command(file: NamedFile | None) -> Command | None:
     """Return the command that replaces a file in an object that names it."""
     for path in sorted(file.fields) if file else ():
-        kind, uid, name = path.split("/", 2)
-        if (option := name.removesuffix(".filename")) in ("content", "kernel", "initramfs", "iso"):
-            return ctl(f"{kind}s", "set", uid, f"--{option}", "FILE")
+        _kind, uid, name = path.split("/", 2)
+        match name.removesuffix(".filename"):
+            case "content":
+                return ctl("images", "set", uid, "--content", "FILE")
+            case "kernel":
+                return ctl("bootconfigs", "set", uid, "--kernel", "FILE")
+            case "initramfs":
+                return ctl("bootconfigs", "set", uid, "--initramfs", "FILE")
+            case "iso":
+                return ctl("repos", "set", uid, "--iso", "FILE")
     return None
 
 

@@ -178,9 +178,15 @@ class MemoryFiles:
             self.trashed[file.slot, file.filename].ctime = self.time
 
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
-        """The facts of those that are there."""
+        """The facts of those that are there. As on a disk, a directory is there too."""
         self._available()
-        return [_facts(name, self.files[name]) for name in filenames if name in self.files]
+        found = []
+        for name in filenames:
+            if name in self.files:
+                found.append(_facts(name, self.files[name]))
+            elif any(path.startswith(f"{name}/") for path in self.files):
+                found.append(FileStat(name, 0, 0, size=4096, mtime=0, ctime=0, link_count=2, is_regular=False))
+        return found
 
     async def inspect_files(self, files: Sequence[FileStat]) -> list[FileInspection]:
         """Busy if it was made so, or if it is not what it was."""
