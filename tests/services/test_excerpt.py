@@ -37,6 +37,14 @@ def exit_at(milliseconds):
     return f"{milliseconds} 5 systemd:{ids.PROCESS_EXITED} Main process exited"
 
 
+@pytest.mark.parametrize(("stopped_at", "is_quoted"), [(500, True), (60_000, False)])
+def test_an_exception_is_harmless_only_if_an_earlier_run_has_outlived_it(stopped_at, is_quoted):
+    traceback = ('  File "/srv/portal.py", line 4, in <module>', "KeyError: 'url'")
+    earlier = run(STARTED, *printed(*traceback), f"{stopped_at} 6 systemd:{ids.STOPPING} Stopping", invocation="0")
+    failed = run(f"70000 6 systemd:{ids.STARTED} Started", *printed(*traceback, "Bye", at=70_000), exit_at(70_100))
+    assert ("KeyError: 'url'" in select_excerpt(EXITED, earlier + failed).quotes) == is_quoted
+
+
 def test_each_fault_is_recorded():
     assert set(FAILURES) == {(daemon.unit, fault) for daemon in DAEMONS for fault in daemon.faults}
 

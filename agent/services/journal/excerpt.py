@@ -121,8 +121,13 @@ def _drop_harmless(lines: list[Line], entries: Sequence[Entry]) -> list[Line]:
     def without_numbers(line: Line) -> str:
         return re.sub(r"\d+", "", line.text)
 
-    starts = (run.harmless_output for run in split_invocations(entries).values())
-    harmless = set(map(without_numbers, rate_lines(chain.from_iterable(starts))))
+    harmless = {
+        without_numbers(line)
+        for run in split_invocations(entries).values()
+        for line in rate_lines(run.harmless_output)
+        # A server can report that it is ready before its workers fail, and be stopped before it gives up.
+        if line.evidence is not Evidence.EXCEPTION or line.time < run.ended_at - _MAX_AGE
+    }
     return [line for line in lines if without_numbers(line) not in harmless]
 
 
