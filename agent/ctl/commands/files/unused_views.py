@@ -21,7 +21,10 @@ from agent.files.wire import StoredFile, UnusedMeta
 
 _MAX_UNFOLDED = 20
 """A removal names each file of a directory that has no more than these."""
-_DIRECTORIES_STAY = "Empty directories stay, because they may be exports or mount points. So do hidden files and links."
+_DIRECTORIES_STAY = (
+    "Empty directories stay, because they may be exports or mount points. "
+    "So do links, and hidden files such as the .treeinfo of an install tree."
+)
 
 
 def with_folding(view: Callable[..., Iterator[Block]], meta: UnusedMeta) -> tuple[View[Any], View[Any] | None]:
