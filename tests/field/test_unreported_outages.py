@@ -54,7 +54,7 @@ def test_the_other_advice_accepts_a_standby_and_supervises_a_part(fresh) -> None
         units.wait_seen_up(standby)
         head.run("sh", "-ec", f"rm /run/primary; systemctl restart {standby}")
         head.run("cw-headctl", "status", "--ignore", units.wait_finding(standby, "ignore")["id"], check=False)
-        assert "/run/primary" not in head.run("cw-headctl", "status", check=False).stdout
+        assert "Everything is well" in head.run("cw-headctl", "status").stdout
 
         group = units.run("clusterware-group", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
         part = units.run("database", SLEEP, f"PartOf={group}.service")
