@@ -45,6 +45,18 @@ def test_an_exception_is_harmless_only_if_an_earlier_run_has_outlived_it(stopped
     assert ("KeyError: 'url'" in select_excerpt(EXITED, earlier + failed).quotes) == is_quoted
 
 
+def test_an_earlier_command_is_ignored_if_the_lines_begin_in_the_middle_of_the_start():
+    complaint = run(*printed("fatal: unrelated"))[0] | {"_PID": "99"}
+    assert select_excerpt(EXITED, [complaint, *run(STARTED, exit_at(900))], main_pids={"1": 100}).quotes == ()
+
+
+def test_the_line_of_a_reload_command_can_reach_the_journal_before_that_of_systemd():
+    complaint = run(*printed("fatal: unrelated", at=2000))[0] | {"_PID": "101"}
+    reload = run(f"2010 6 systemd:{ids.RELOADING} Reloading", f"2300 6 systemd:{ids.RELOADED} Reload failed")
+    entries = [*run(STARTED), complaint, *reload, *run(exit_at(2900))]
+    assert select_excerpt(EXITED, entries, main_pids={"1": 100}).quotes == ()
+
+
 def test_each_fault_is_recorded():
     assert set(FAILURES) == {(daemon.unit, fault) for daemon in DAEMONS for fault in daemon.faults}
 

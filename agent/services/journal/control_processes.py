@@ -5,10 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import dropwhile
 
-from agent.services.journal.invocations import RELOADED, RELOADING, STARTING, Entry, Invocation, is_reload_exit
+from agent.services.journal.invocations import (
+    RELOADED,
+    RELOADING,
+    STARTED,
+    STARTING,
+    Entry,
+    Invocation,
+    is_reload_exit,
+    time_of,
+)
 
 _MAX_PID_GAP = 10_000
 """A PID that is further below that of the main process is a later one: the numbers have wrapped around."""
+_RELOAD_SLACK = 0.5
+"""Seconds by which the output of a reload command can precede systemd's entry. journald reads them separately."""
 
 
 def select_daemon_output(run: Invocation, main_pid: int, *, is_forking: bool) -> list[Entry]:
@@ -16,7 +27,8 @@ def select_daemon_output(run: Invocation, main_pid: int, *, is_forking: bool) ->
     in_reloads = set(map(id, _find_survived_reloads(run, only_failed=not main_pid)))
     lasting = {_writer(entry) for entry in run.output if id(entry) not in in_reloads or _pid(entry) == main_pid != 0}
     output = [entry for entry in run.output if _writer(entry) in lasting]
-    if is_forking or run.find(STARTING) is None:  # The parent of a forking daemon is the same program.
+    has_start = run.find(STARTING) or run.find(STARTED)
+    if is_forking or not has_start:  # The parent of a forking daemon is the same program.
         return output
     # systemd starts the main process only after it has accepted the results of the earlier commands.
     return list(dropwhile(lambda entry: max(0, main_pid - _MAX_PID_GAP) < _pid(entry) < main_pid, output))
@@ -33,6 +45,8 @@ def _find_survived_reloads(run: Invocation, *, only_failed: bool) -> Iterator[En
             reload.append(entry)
         if entry.get("MESSAGE_ID") == RELOADED:
             if not only_failed or any(map(is_reload_exit, reload)):
+                began = time_of(reload[0]) if reload else 0.0
+                yield from (early for early in run.entries if began - _RELOAD_SLACK <= time_of(early) <= began)
                 yield from reload
             reload = []
 
