@@ -30,7 +30,8 @@ def list_fixed_commands():
 @pytest.mark.release
 async def test_each_fixed_command_of_the_source(site):
     head = await site.start()
-    commands = [new_token_command().words, *sorted(list_fixed_commands())]
+    new_token = [word.replace("DURATION", "30d") for word in new_token_command().words]  # The reader chooses it.
+    commands = [new_token, *sorted(list_fixed_commands())]
     assert len(commands) > 50
     for words in commands:
         await asyncio.to_thread(try_command, head.daemon.unix, words)

@@ -87,7 +87,7 @@ async def test_the_store_is_slow(head: Head, store: Path) -> None:
 
 async def test_the_store_is_full(head: Head, store: Path) -> None:
     with full(store):
-        assert (await is_named(head, "the disk is full", "cw-headctl files rm"))["subject"] == "file store"
+        assert (await is_named(head, "the disk is full", "cw-headctl files usage"))["subject"] == "file store"
         await rest_works(head, [*without_files(head), head.lists_files], [partial(is_refused, head)])
     await recovers(head)
 
