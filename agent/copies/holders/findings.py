@@ -319,6 +319,8 @@ def _find_upload_command(file: NamedFile | None) -> Command | None:
                 return ctl("bootconfigs", "set", uid, "--initramfs", "FILE")
             case "iso":
                 return ctl("repos", "set", uid, "--iso", "FILE")
+            case _:
+                continue
     return None
 
 
