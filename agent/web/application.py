@@ -21,7 +21,7 @@ from agent.web.envelope import error_response, internal_error_response, success_
 from agent.web.event_streams import EventStreams
 from agent.web.forwarding import OUTCOME_HEADER, format_outcome, forward
 from agent.web.http_metrics import HttpMetrics
-from agent.web.middlewares import AFTER_RESPONSE, CALLER, ERROR, LOG_ENTRY, REAUTHORIZE, ROUTE
+from agent.web.middlewares import AFTER_RESPONSE, CALLER, LOG_ENTRY, REAUTHORIZE, ROUTE
 from agent.web.request_checks import EXPECT_REFUSED
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_ids import RequestIds
@@ -114,8 +114,7 @@ class ApiApplication:
         head = normalize_uid(request.headers["X-Head"]) if "X-Head" in request.headers else "self"
         if head not in ("self", config.head.uid):
             result, error = await forward(route, context, head, cluster.peers, config)
-            if error is not None:
-                request[ERROR] = error
+            request[LOG_ENTRY].error = error
             return result
         if SCOPE in route.parameters:
             return await answer_in_scope(route, context, cluster.peers, cluster.list_heads, config.head.uid)
@@ -132,7 +131,9 @@ class ApiApplication:
         if status < 500:
             error = errors.BadRequest(_BAD_HTTP, code="bad-http")
             response = error_response(error)
-            self._request_logger.log_response(self._request_logger.start(request), response.status, error)
+            entry = self._request_logger.start(request)
+            entry.error = error
+            self._request_logger.log_response(entry, response.status)
         else:
             log.error("Connection raised an exception", exc_info=exc)
             response = internal_error_response()

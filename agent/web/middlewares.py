@@ -31,8 +31,7 @@ ROUTE = web.RequestKey("route", Route)
 CALLER = web.RequestKey("caller", Caller)
 REAUTHORIZE: web.RequestKey[Callable[[], Caller]] = web.RequestKey("reauthorize")
 
-# Passed outwards, beside the response. Both are optional.
-ERROR = web.RequestKey("error", errors.AgentError)
+# Passed outwards, beside the response. It is optional.
 AFTER_RESPONSE: web.RequestKey[Callable[[], Awaitable[object]]] = web.RequestKey("after_response")
 
 
@@ -44,15 +43,13 @@ def finish_response(is_stopping: Callable[[], bool]) -> Middleware:
         connection = request.protocol if isinstance(request.protocol, HttpConnection) else None
         try:
             response = await handler(request)
-            after_response = request.get(AFTER_RESPONSE)
         finally:
-            request.clear()  # Its values refer back to it, so only the garbage collector could free its body.
             if connection is not None:
                 connection.end_request()
         is_body_withheld = "Expect" in request.headers and not request.content.is_eof()  # It may never come.
         if (is_stopping() or is_body_withheld) and not response.prepared:
             response.force_close()
-        if after_response is not None:
+        if after_response := request.pop(AFTER_RESPONSE, None):
             await response.prepare(request)
             if response.status == HTTPStatus.SWITCHING_PROTOCOLS and connection is not None:
                 connection.end_http()
@@ -77,9 +74,11 @@ def log_request(logger: RequestLogger, request_ids: RequestIds, authorizer: Auth
         except asyncio.CancelledError:
             logger.log_cancelled(entry)
             raise
+        finally:
+            del request[LOG_ENTRY]  # It refers back to the request, whose body would wait for the garbage collector.
         if response.status in DENIED_STATUSES:
             await logger.set_denied_caller(entry, entry.caller or authorizer.identify_peer(request))
-        logger.log_response(entry, response.status, request.get(ERROR))
+        logger.log_response(entry, response.status)
         return response
 
     return log
@@ -96,7 +95,7 @@ def measure_request(metrics: HttpMetrics) -> Middleware:
         finally:
             metrics.in_flight -= 1
         entry = request[LOG_ENTRY]
-        metrics.observe(entry.route_path, request, response, entry.elapsed, request.get(ERROR))
+        metrics.observe(entry.route_path, request, response, entry.elapsed, entry.error)
         return response
 
     return measure
@@ -112,7 +111,7 @@ def answer_errors(live: LiveConfig, cluster: ClusterAccess, logger: RequestLogge
             return await handler(request)
         except errors.AgentError as err:
             error = adapt_error(_explain_error(err, cluster, clock_problem), live.mode)
-            request[ERROR] = error
+            request[LOG_ENTRY].error = error.with_traceback(None)  # Its frames would keep the request alive.
             return await _build_error_response(request, error, live, metrics)
         except Exception:  # noqa: BLE001  log_exception logs the traceback
             logger.log_exception(request[LOG_ENTRY])

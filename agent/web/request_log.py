@@ -39,6 +39,7 @@ class RequestLog:
     started_at: float
     route: Route | None = None
     caller: Caller | None = None
+    error: AgentError | None = None
     audit_fields: dict[str, Any] = field(default_factory=dict)
 
     @property
@@ -105,7 +106,7 @@ class RequestLogger:
         user = await self._user_names.get(caller.uid) if with_user_name and caller.uid is not None else None
         CALLER.set(_caller_fields(entry.request, caller, user))
 
-    def log_response(self, entry: RequestLog, status: int, error: AgentError | None) -> None:
+    def log_response(self, entry: RequestLog, status: int) -> None:
         """Log changes, errors, and requests between heads. Log successful reads at debug level."""
         own_uid = self._live.config.head.uid
         is_forwarded = entry.is_on_behalf_of_operator or entry.target_head not in (None, "self", own_uid)
@@ -113,6 +114,7 @@ class RequestLogger:
             log.debug("Request answered", method=entry.request.method, path=entry.request.path[:200], status=status)
             return
         fields = self._log_fields(entry, status)
+        error = entry.error
         if isinstance(error, RejectedToken | MissingPermission):
             fields |= {"subject": error.claims.subject, "token_id": error.claims.token_id}
         if error is None:

@@ -8,6 +8,7 @@ import aiohttp
 import pytest
 
 from agent.base.endpoint import Endpoint
+from agent.base.errors import Conflict
 from agent.tls.client_contexts import unverified_context
 from agent.web.request_context import Result
 from agent.web.router import API_PREFIX, Route, RouteAccess
@@ -49,11 +50,14 @@ async def test_a_handler_without_a_declared_route_is_never_called(tmp_path):
     assert (response.split()[1], calls) == (b"500", [])
 
 
-async def test_an_answered_request_is_freed_without_the_garbage_collector(tmp_path):
+@pytest.mark.parametrize("is_refused", [False, True])
+async def test_an_answered_request_is_freed_without_the_garbage_collector(tmp_path, is_refused):
     requests = []
 
     async def handle(request):
         requests.append(weakref.ref(request.http))
+        if is_refused:
+            raise Conflict("the name is taken")
         return Result(None)
 
     async with served(tmp_path / "sock", [Route(Endpoint("GET", "/x"), RouteAccess.LOCAL, handler=handle)]):

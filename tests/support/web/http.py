@@ -37,7 +37,8 @@ class AllowAll(Authorizer):
     @override
     def bind(self, route: Route, request: web.BaseRequest) -> Callable[[], Caller]:
         """Accept every request."""
-        return lambda: self.identify_peer(request)
+        caller = self.identify_peer(request)
+        return lambda: caller
 
     @override
     def identify_peer(self, request: web.BaseRequest) -> Caller:
