@@ -37,9 +37,9 @@ _NEXT_STEPS = {
 _SEE_JOURNAL = Message("see `{}`", command("journalctl", "-u", AGENT_UNIT, "-p", "warning"))
 
 
-def dependency_checks(disks: Disks, dependencies: Sequence[Dependency], store: RecordStore) -> list[DoctorCheck]:
+def dependency_checks(disks: Disks, dependencies: Sequence[Dependency], records: RecordStore) -> list[DoctorCheck]:
     """Return the doctor's check for each dependency."""
-    return [DoctorCheck(one.name, partial(_examine_dependency, disks, one, store)) for one in dependencies]
+    return [DoctorCheck(one.name, partial(_examine_dependency, disks, one, records)) for one in dependencies]
 
 
 def agent_checks(
@@ -64,11 +64,11 @@ def agent_checks(
     ]
 
 
-async def _examine_dependency(disks: Disks, dependency: Dependency, store: RecordStore) -> DoctorCheckResult:
+async def _examine_dependency(disks: Disks, dependency: Dependency, records: RecordStore) -> DoctorCheckResult:
     problem = await dependency.problem()
     if problem in disks.list_problems():
         return not_known(problem or "")
-    finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum=store.has_quorum)
+    finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum=records.has_quorum)
     return DoctorCheckResult([finding])
 
 

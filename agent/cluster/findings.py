@@ -119,16 +119,16 @@ def merge_findings(registry: HeadRegistry, findings: Sequence[Finding]) -> list[
 async def _examine_database(
     database: DatabaseManager, registry: HeadRegistry, state_disk: StateDirectory, clock: Clock
 ) -> DoctorCheckResult:
-    store = database.store
-    await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
+    records = database.records
+    await records.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
     copy_age = None
-    if store.backend != "sqlite":
+    if records.backend != "sqlite":
         with contextlib.suppress(Unavailable):  # The check of that disk reports this.
             records_path = database.membership_directory.records_path
             copy_age = await state_disk.file_age(records_path, clock.now())
-    uses_site_etcd = store.backend != "sqlite" and database.uses_site_etcd
+    uses_site_etcd = records.backend != "sqlite" and database.uses_site_etcd
     endpoints = database.config.etcd.endpoints
-    facts = DatabaseFacts(store.backend, await store.size(), store.staleness, uses_site_etcd, copy_age, endpoints)
+    facts = DatabaseFacts(records.backend, await records.size(), records.staleness, uses_site_etcd, copy_age, endpoints)
     findings = [] if registry.problem else check_database(facts) + check_pending_change(registry.state)
     line = DatabaseLine(facts.kind, facts.size, facts.staleness, facts.uses_site_etcd)
     return DoctorCheckResult(findings, {"database": line})
@@ -146,7 +146,7 @@ async def _examine_members(
     try:
         members = await database.members()
     except Unavailable:
-        if database.store.has_quorum:
+        if database.records.has_quorum:
             raise
         return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
     voters = [member for member in members if member.is_voter]
@@ -175,7 +175,7 @@ async def _examine_members(
     recently = rfc3339(clock.now() - timedelta(seconds=MAX_START_TIME))
     starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
     starting += [uid for uid in up if (statuses[uid].since or "") > recently]
-    self_uid, can_write = heads.self_uid, database.store.has_quorum
+    self_uid, can_write = heads.self_uid, database.records.has_quorum
     findings = check_members(
         members,
         with_agent,

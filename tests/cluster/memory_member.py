@@ -51,7 +51,7 @@ class FakeDatabase:
 
     def __init__(self, store: InterleavedStore, memberships: MembershipDirectories, registry: HeadRegistry) -> None:
         self.registry = registry
-        self.store = store
+        self.records = store
         self.memberships = memberships
         self.membership_directory = memberships.current()
         self.etcd_members = [voter(uid) for uid in HEADS]
@@ -71,10 +71,10 @@ class FakeDatabase:
 
     async def pause_writes(self, reason: Text) -> None:
         await self._interleave("pause_writes")
-        await self.store.gate.pause(reason)
+        await self.records.gate.pause(reason)
 
     def resume_writes(self) -> None:
-        self.store.gate.resume()
+        self.records.gate.resume()
 
     async def create_sqlite(self, path: Path, records: Sequence[Record]) -> None:
         await self._interleave("create_sqlite")

@@ -49,7 +49,7 @@ class Member:
         self.store = Store()
         unused = {field.name: None for field in dataclasses.fields(DatabaseManager)}
         self.database = DatabaseManager(
-            **unused | {"store": self.store, "etcd": self, "etcd_unit": self, "member_copy": self}
+            **unused | {"records": self.store, "etcd": self, "etcd_unit": self, "member_copy": self}
         )
 
     async def installed_version(self) -> str:
@@ -117,7 +117,7 @@ async def test_a_change_of_the_membership_learns_that_etcd_is_missing(member: Me
 
 
 async def test_a_change_of_the_membership_pauses_the_writes(member: Member) -> None:
-    store = member.database.store = InterleavedStore()
+    store = member.database.records = InterleavedStore()
     await member.database.pause_writes("this head is leaving")
     with pytest.raises(Unavailable, match="this head is leaving"):
         await store.commit(Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky"))

@@ -194,8 +194,8 @@ async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[Cluste
     alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str((await first.etcd_members())[0].id)}
     await database.etcd_client.call("maintenance/alarm", alarm, EtcdResponse)
     with pytest.raises(Unavailable):
-        await database.store.commit(IMAGE)
-    await wait_for(lambda: database.store.problem)
+        await database.records.commit(IMAGE)
+    await wait_for(lambda: database.records.problem)
     with pytest.raises(Unavailable, match="cannot leave"):
         await second.agent.cluster.membership.leave()
     assert MembershipDirectories(second.state).pending() is None
@@ -237,7 +237,7 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
     await wait_for(lambda: (second.records.has_quorum) == (survivors == 2))
 
     for force in (False, True):
-        await wait_for(lambda: first.agent.database.store.has_quorum)
+        await wait_for(lambda: first.agent.database.records.has_quorum)
         with pytest.raises(Conflict, match="has lost its state") as refusal:
             await second.agent.cluster.membership.join(replace(await first.invitation(), force=force))
         assert refusal.value.code == "joined-elsewhere"

@@ -120,7 +120,7 @@ class CaRotation:
         elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
             if self._steps is not None:  # A rotation has overtaken the reads, and its restart is still to come.
                 return None
-            if self._database.store.problem is None and await self._is_member_back():
+            if self._database.records.problem is None and await self._is_member_back():
                 await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
                 await self._disks.state.run(self._files.forget_former)
             else:
@@ -185,12 +185,12 @@ class CaRotation:
 
     async def _check_cluster(self) -> None:
         """Raise unless the cluster can do without this head for a moment, and all heads can follow."""
-        if problem := self._cache.problem or self._database.store.problem:
+        if problem := self._cache.problem or self._database.records.problem:
             raise Unavailable(Message("cannot rotate the CA: {}", problem))
         if await self._disks.state.attempt("read the membership", self._database.memberships.pending) is not None:
             raise Conflict("cannot rotate the CA: this head is joining or leaving a cluster", code="busy")
         others = self._other_heads()
-        self._check_no_other_rotation(await self._database.store.list_records(Kind.HEAD))
+        self._check_no_other_rotation(await self._database.records.list_records(Kind.HEAD))
         if others and self._database.etcd_client is None:
             raise Conflict(
                 Message(
@@ -268,7 +268,7 @@ class CaRotation:
 
     async def _write_cas(self, change: Callable[[str], str]) -> None:
         """Change the CAs in this head's record. A CA is added only while no other head adds one."""
-        heads = await self._database.store.list_records(Kind.HEAD)
+        heads = await self._database.records.list_records(Kind.HEAD)
         own = next((head for head in heads if head.uid == self._uid), None)
         if own is None:
             raise Unavailable("cannot rotate the CA: this head has no record")
@@ -280,7 +280,7 @@ class CaRotation:
             self._check_no_other_rotation(heads)
             others = [build_put(HEADS, one.uid, one.body, one.revision) for one in heads if one.body.get("version")]
         puts = {put.uid: put for put in (*others, build_put(HEADS, own.uid, body, own.revision))}
-        revision = await self._database.store.commit(*puts.values())
+        revision = await self._database.records.commit(*puts.values())
         audit_log.log_changed(own, Record(Kind.HEAD, own.uid, revision, body))
         await self._cache.load()
 

@@ -38,7 +38,7 @@ class DatabaseManager:
     memberships: MembershipDirectories
     membership_directory: MembershipDirectory
     membership: Membership
-    store: SqliteStore | EtcdStore
+    records: SqliteStore | EtcdStore
     etcd_unit: EtcdUnit
     peer_files: PeerTlsFiles
     tls: TlsProvider
@@ -50,7 +50,7 @@ class DatabaseManager:
     """The etcd that the agents run. None with SQLite, and if the site runs the etcd."""
     member_copy: MemberCopy
     _member_revision: int | None = None
-    """The revision of the records that the store last got from a copy of this head's member."""
+    """The revision of the records that the agent last got from a copy of this head's member."""
 
     @property
     def uses_site_etcd(self) -> bool:
@@ -59,11 +59,11 @@ class DatabaseManager:
 
     async def pause_writes(self, reason: Text) -> None:
         """Refuse writes."""
-        await self.store.gate.pause(reason)
+        await self.records.gate.pause(reason)
 
     def resume_writes(self) -> None:
         """Accept writes again."""
-        self.store.gate.resume()
+        self.records.gate.resume()
 
     async def create_sqlite(self, path: Path, records: Sequence[Record]) -> None:
         """Create a SQLite database with these records."""
@@ -93,12 +93,13 @@ class DatabaseManager:
         return await self.etcd.cluster.members(probe=probe) if self.etcd is not None else ()
 
     async def load_newest_records(self) -> RecordSource:
-        """Without a quorum, give the store the records of this head's etcd member if they are newer."""
-        data, store = self.etcd.data_directory if self.etcd is not None else None, self.store
-        if data is None or not isinstance(store, EtcdStore):
+        """Without a quorum, load the records of this head's etcd member if they are newer."""
+        records = self.records
+        data = self.etcd.data_directory if self.etcd is not None else None
+        if data is None or not isinstance(records, EtcdStore):
             return RecordSource("copy", "this head has no member of the database")
-        problem = None if store.has_quorum else await self._load_member(store, data)
-        is_from_member = self._member_revision == store.revision
+        problem = None if records.has_quorum else await self._load_member(records, data)
+        is_from_member = self._member_revision == records.revision
         source: Literal["member", "copy"] = "member" if is_from_member else "copy"
         if problem:
             return RecordSource(source, problem, unread_data=str(data))
@@ -106,15 +107,15 @@ class DatabaseManager:
             return RecordSource(source, "it has newer records than the agent's copy")
         return RecordSource(source, "this head's member of the database has no newer records")
 
-    async def _load_member(self, store: EtcdStore, data: Path) -> str | None:
-        """Return why the store may still lack records that the member has."""
+    async def _load_member(self, records: EtcdStore, data: Path) -> str | None:
+        """Return why the agent may still lack records that the member has."""
         version = await self.etcd_unit.installed_version()
 
         async def load(*, with_log: bool) -> str | None:
             try:
                 async with self.member_copy.open(data, version, with_log=with_log) as client:
-                    if await store.load_if_newer(client):
-                        self._member_revision = store.revision
+                    if await records.load_if_newer(client):
+                        self._member_revision = records.revision
             except AgentError as err:
                 return err.reason
             return None

@@ -201,7 +201,7 @@ class LocalHead(AgentClient):
     @property
     def records(self) -> RecordStore:
         """Its database."""
-        return self.agent.database.store
+        return self.agent.database.records
 
     def members(self) -> ClusterMembers:
         """Return the members that it knows."""
