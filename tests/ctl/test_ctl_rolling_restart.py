@@ -308,6 +308,18 @@ def test_the_errors_of_a_service_that_becomes_ready_are_shown(cluster: Cluster) 
     assert (done.returncode, done.stdout.count("dns: bad address")) == (ExitStatus.OK, 3)
 
 
+@pytest.mark.parametrize("lacks_cause", [False, True])
+@pytest.mark.parametrize("fails_at_once", [False, True])
+def test_a_journal_without_the_cause_is_not_recommended(cluster: Cluster, fails_at_once, lacks_cause) -> None:
+    if fails_at_once:
+        failure = acted(service("dns", **FAILED_UNIT), "restart", "failed", journal_lacks_cause=lacks_cause)
+        cluster.overrides["POST /head/services"] = ok([failure])
+    else:
+        cluster.after[ONE] = ok(details(**FAILED_UNIT) | {"journal_lacks_cause": lacks_cause})
+    output = cluster.run().stdout
+    assert ("its own log file" in output, "services logs" in output) == (lacks_cause, not lacks_cause)
+
+
 def test_a_service_that_the_restart_has_reached_counts_too(cluster: Cluster) -> None:
     cluster.affected = ["part"]
     done = cluster.run()

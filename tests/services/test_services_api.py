@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import aiohttp
 import msgspec
@@ -19,6 +20,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.table.units import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
+from agent.web.request_context import Caller
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
@@ -27,7 +29,7 @@ from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 from tests.support.web.events import events, next_of
-from tests.support.web.http import client, served
+from tests.support.web.http import AllowAll, client, served
 
 PATH = "/head/services"
 AGENT = "clusterware-head-agent"
@@ -113,6 +115,15 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
 
 def results(body: dict[str, Any]) -> dict[str, list[tuple[str, str]]]:
     return {one["name"]: [(a["action"], a["result"]) for a in one["actions"]] for one in body["data"]}
+
+
+@pytest.mark.parametrize(("proof", "errors"), [("certificate", ["bad password"]), ("address", None)])
+async def test_logged_errors_need_more_than_the_address_of_a_head(setting: Setting, monkeypatch, proof, errors) -> None:
+    caller = Caller(local=False, address="::1", authenticated_by=proof)
+    monkeypatch.setattr(AllowAll, "identify_peer", lambda *_: caller)
+    monkeypatch.setattr(setting.supervisor.last_lines, "read_errors", AsyncMock(return_value=("bad password",)))
+    async with setting.session.get("/head/service/httpd?errors_since=2026-01-01T00:00:00Z") as answer:
+        assert (await answer.json())["data"].get("errors") == errors
 
 
 async def test_the_list_contains_all_services_with_their_status(setting: Setting) -> None:

@@ -28,6 +28,7 @@ class NotReady(Struct, frozen=True):
     is_final: bool = False
     journal: tuple[str, ...] = ()
     """The last lines of its program, if that has ended."""
+    journal_lacks_cause: bool = False
 
 
 def check_restart(details: ServiceDetails, since: str | None, *, was_up: bool) -> NotReady | None:
@@ -107,7 +108,7 @@ class ReadinessWatch:
             return NotReady(name, "it has not restarted")
         was_up = before is not None and before.status == "up"
         if problem := check_restart(details, self._active_since.get(name), was_up=was_up):
-            return structs.replace(problem, journal=details.journal)
+            return structs.replace(problem, journal=details.journal, journal_lacks_cause=details.journal_lacks_cause)
         if service.active_state != "active":  # It has done its work, or waits for a trigger.
             return None
         self._active_since[name] = service.since

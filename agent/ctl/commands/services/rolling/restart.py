@@ -80,7 +80,7 @@ class _Restarter:
             step = service.actions[0]
             note = Message("{}: {}", service.name, step.explanation or step.result)
             if _has_failed(service, before.get(service.name)):
-                head.fail(note, service.name, step.journal)
+                head.fail(note, service.name, step.journal, lacks_cause=step.journal_lacks_cause)
                 return
             if step.detail:
                 notes.append(note)
@@ -115,7 +115,8 @@ class _Restarter:
 
     def _wait_until_ready(self, head: HeadRestart, settle: float) -> None:
         if problem := self._watches[head.plan.uid].wait(timeout=self._timeout, settle=settle):
-            head.fail(Message("{} is not ready: {}", problem.name, problem.reason), problem.name, problem.journal)
+            detail = Message("{} is not ready: {}", problem.name, problem.reason)
+            head.fail(detail, problem.name, problem.journal, lacks_cause=problem.journal_lacks_cause)
         else:
             head.state = RestartState.READY
 

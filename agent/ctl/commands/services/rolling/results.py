@@ -83,15 +83,19 @@ class HeadRestart(Struct):
     failed_service: str | None = None
     journal: Sequence[str] = ()
     """The last lines of that service."""
+    journal_lacks_cause: bool = False
     errors: dict[str, tuple[str, ...]] = {}
     """The errors that services have logged, although they became ready."""
 
-    def fail(self, detail: Text, service: str | None = None, journal: Sequence[str] = ()) -> None:
+    def fail(
+        self, detail: Text, service: str | None = None, journal: Sequence[str] = (), *, lacks_cause: bool = False
+    ) -> None:
         """Record a failure, with the service that caused it if that is known."""
         self.state = RestartState.FAILED
         self.detail = detail
         self.failed_service = service
         self.journal = journal
+        self.journal_lacks_cause = lacks_cause
 
 
 class RollingRestart(Struct, frozen=True):

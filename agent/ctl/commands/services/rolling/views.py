@@ -9,6 +9,7 @@ from agent.base.remote_advice import direct_to_head
 from agent.ctl.commands.services.action_views import advise_logs, logged_errors
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim
+from agent.services.journal.no_cause import NO_CAUSE
 
 
 def rolling_plan(plan: RollingPlan) -> Iterator[Block]:
@@ -41,7 +42,9 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
         line += f" Not touched: {join_labels(untouched)}."
     yield line
     yield from map(Verbatim, failed.journal)
-    if failed.failed_service:
+    if failed.failed_service and failed.journal_lacks_cause:
+        yield Message("For {} on {}, {}.", failed.failed_service, failed.plan.label, NO_CAUSE)
+    elif failed.failed_service:
         yield direct_to_head(advise_logs([failed.failed_service]), failed.plan.agent.head)
 
 
