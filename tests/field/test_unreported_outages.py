@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.booted.installing import answering
 from tests.support.booted.unit_files import SLEEP, unit_files
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, wait_for
@@ -55,6 +56,10 @@ def test_the_other_advice_accepts_a_standby_and_supervises_a_part(fresh) -> None
         head.run("sh", "-ec", f"rm /run/primary; systemctl restart {standby}")
         head.run("cw-headctl", "status", "--ignore", units.wait_finding(standby, "ignore")["id"], check=False)
         assert "Everything is well" in head.run("cw-headctl", "status").stdout
+        head.crash()
+        head.power_on()
+        answering(head)
+        assert units.wait_finding(standby, "ignore")["ignored"]
 
         group = units.run("clusterware-group", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
         part = units.run("database", SLEEP, f"PartOf={group}.service")
