@@ -17,7 +17,13 @@ from agent.systemd import sd_daemon
 
 _MAX_CONNECTIONS = 8192
 """For each socket. It exceeds the unit's Backlog=, and keeps a flood of connections from preventing the exit."""
-_HEADERS = b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
+_HEADERS = (
+    b"HTTP/1.1 503 Service Unavailable\r\n"
+    b"Content-Type: application/json\r\n"
+    b"Server: clusterware-head-agent\r\n"
+    b"X-Request-Id: not-started\r\n"  # Clients expect one in every response. The request is neither read nor logged.
+    b"Connection: close\r\n\r\n"
+)
 
 
 def refuse_pending_connections(reason: Message) -> None:

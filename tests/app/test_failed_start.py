@@ -17,6 +17,7 @@ from agent.ctl.client.connection import AgentEndpoint, begin_request
 from agent.ctl.client.failures import connection_error, parse_envelope
 from agent.ctl.display.errors import CliError, ExitStatus
 from tests.support.agents.daemon import ROOT, TIMEOUT, configure
+from tests.support.web import openapi_check
 
 ACTIVATE = """
 import os, sys
@@ -47,8 +48,11 @@ def fail_start(config: Path, status: int) -> str:
         assert done.returncode == status
         assert select.select([unix, tcp], [], [], 0)[0] == [], "systemd would start the agent again"
         assert peer.recv(1) == b"", "the network must not learn the reason"
-        with client.getresponse() as response, pytest.raises(CliError) as raised:
-            parse_envelope(response.status, response.read(), agent, "ask")
+        with client.getresponse() as response:
+            body = response.read()
+    openapi_check.check("POST", "/repos", response.status, dict(response.headers), body)
+    with pytest.raises(CliError) as raised:
+        parse_envelope(response.status, body, agent, "ask")
     error = raised.value
     assert (error.exit_status, error.http_status, error.code) == (ExitStatus.UNREACHABLE, 0, "")
     return str(error)
