@@ -175,7 +175,8 @@ async def _examine_members(
     recently = rfc3339(clock.now() - timedelta(seconds=MAX_START_TIME))
     starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
     starting += [uid for uid in up if (statuses[uid].since or "") > recently]
-    self_uid, can_write = heads.self_uid, database.records.has_quorum
+    self_uid = heads.self_uid
+    can_write = database.records.has_quorum
     findings = check_members(
         members,
         with_agent,
