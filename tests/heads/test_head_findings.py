@@ -121,6 +121,14 @@ def test_only_adjacent_versions_are_compatible(version: str | None, protocol: in
 
 
 @pytest.mark.parametrize(
+    ("other", "level"), [("0.9.0", Level.WARNING), ("0.11.0", Level.WARNING), ("0.1.0", Level.FAILED)]
+)
+def test_versions_are_compared_as_numbers(other, level):
+    (finding,) = check_versions(ME, [head(ME, version="0.10.0"), head(A, version=other)], 1)
+    assert finding.level is level
+
+
+@pytest.mark.parametrize(
     ("offsets", "found"),
     [
         ({}, [("this head", Level.OK)]),

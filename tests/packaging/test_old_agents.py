@@ -88,6 +88,7 @@ HAS = {
     "12814135": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
     "6fcd1f09": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
     "c15d7057": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
+    "782cbaba": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
 }
 """What each release can do beside IN_BOTH. The groups above are named for the two builds of 0.2.0."""
 *OLDER, LAST = HAS

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import jwt
 
+from agent.config.auto_file import AUTO_BACKUP
 from tests.releases import incidents
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg, use_fips_host_key
@@ -42,6 +43,8 @@ def expected(archive):
 
 WITH_INCIDENTS = [archive for archive in ARCHIVES if "recorded_at" in expected(archive)]
 """The archives since 0.8.0. They also have what `incidents` provokes."""
+WITH_AUTO_BACKUP = [archive for archive in ARCHIVES if "daemons" in expected(archive)]
+"""The archives since 0.9.0. They also have the backup of head-agent.auto.ini, and the daemons that have run."""
 
 
 def archive_id(archive):
@@ -188,6 +191,7 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "served": served(head),
         "findings": sorted(finding["id"] for finding in findings if finding not in transient),
         "transient_findings": transient,
+        "daemons": json.loads(head.path(f"{STATE}/services.json").read_text())["daemons"],
         "recorded_at": datetime.now(UTC).isoformat(),
         "failed_files": incidents.wait_for_finding(head, "file-operation-failed")["items"],
         "records": {kind: head.api("GET", f"/{kind}").data for kind in (*KINDS, "heads")},
@@ -196,7 +200,7 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "trash": [file["filename"] for file in head.api("GET", "/head/files/trash").data],
     }
     stop_with_etcd(head)
-    paths = (STATE, CONFIG, AUTO_CONFIG, _BASE_INI, _STORE, BOOT)
+    paths = (STATE, CONFIG, AUTO_CONFIG, str(AUTO_BACKUP), _BASE_INI, _STORE, BOOT)
     head.run("sh", "-c", f"tar -C / -czf /root/state.tar.gz {shlex.join(path.lstrip('/') for path in paths)}")
     archive.write_bytes(head.path("/root/state.tar.gz").read_bytes())
     text = json.dumps(found, indent=1, sort_keys=True)

@@ -10,12 +10,14 @@ import time
 
 import pytest
 
+from agent.config.auto_file import AUTO_BACKUP
 from tests.releases.incidents import STUCK_FILE, wait_for_finding
 from tests.releases.state import (
     ARCHIVES,
     BOOT,
     KINDS,
     RELEASES,
+    WITH_AUTO_BACKUP,
     WITH_INCIDENTS,
     archive_id,
     claims_of,
@@ -45,7 +47,7 @@ def machines():
 def unpack(head, archive):
     stop_with_etcd(head)
     head.write("/root/state.tar.gz", archive.read_bytes())
-    head.run("rm", "-rf", BOOT, AUTO_CONFIG)
+    head.run("rm", "-rf", BOOT, AUTO_CONFIG, str(AUTO_BACKUP))
     head.run("sh", "-c", f"find {STATE} {head.store} -mindepth 1 -delete && tar -C / -xzpf /root/state.tar.gz")
     for slot in head.path(head.store).glob(".trash/*/"):
         slot.touch()  # Otherwise the trash of an old archive has expired.
@@ -120,8 +122,8 @@ def check_findings(head, old):
     assert wait_for(ignored_by_id, "the findings of the release")[old["ignored"]]
 
 
-def check_auto_values(head, old):
-    settings = [one for one in head.api("GET", "/head/config").data if AUTO_CONFIG in one["origin"]]
+def check_auto_values(head, old, origin=AUTO_CONFIG):
+    settings = [one for one in head.api("GET", "/head/config").data if origin in one["origin"]]
     assert {f"{one['section']}.{one['key']}": one["value"] for one in settings} == old["auto"]
 
 
@@ -193,6 +195,15 @@ def test_the_state_opens_whole(machines, archive):
         before = names(head)
         head.run("cw-headctl", "database", "restore", backup, "--yes")
         assert names(head) == before - {"after-backup", "lost", "on-etcd", "pruned"}
+
+
+@pytest.mark.parametrize("archive", WITH_AUTO_BACKUP, ids=archive_id)
+def test_the_backup_replaces_a_deleted_auto_file(machines, archive):
+    head, _ = machines
+    unpack(head, archive)
+    head.run("rm", AUTO_CONFIG)
+    start(head)
+    check_auto_values(head, expected(archive), origin="head-agent.auto.ini")
 
 
 @pytest.mark.parametrize("archive", WITH_INCIDENTS, ids=archive_id)

@@ -17,7 +17,7 @@ from agent.services.restart.propagated_stops import PropagatedStops
 from agent.systemd.units import Unit
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.releases.incidents import CRASHES, STOPPED_SERVICE
-from tests.releases.state import WITH_INCIDENTS, archive_id, expected, unpack_state
+from tests.releases.state import WITH_AUTO_BACKUP, WITH_INCIDENTS, archive_id, expected, unpack_state
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 
@@ -36,6 +36,7 @@ def clock(archive):
 
 def test_the_release_that_introduced_this_state_has_recorded_it():
     assert {"c15d7057-single", "c15d7057-etcd"} <= set(map(archive_id, WITH_INCIDENTS))
+    assert {"782cbaba-single", "782cbaba-etcd"} <= set(map(archive_id, WITH_AUTO_BACKUP))
 
 
 def test_the_backups_keep_their_marks(archive, clock, tmp_path):
@@ -71,3 +72,12 @@ async def test_the_unit_that_stopped_a_service_is_still_named(archive, clock, tm
     assert not saved.detect_reboot(content["boot"], clock.now().timestamp())
     reason = PropagatedStops(None, saved, {name: unit}.get).reason(unit)
     assert str(reason) == "systemd stopped it because required, which it depends on, was stopped"
+
+
+@pytest.mark.parametrize("archive", WITH_AUTO_BACKUP, ids=archive_id)
+async def test_a_daemon_that_has_run_is_still_known_after_a_reboot(archive, clock, tmp_path):
+    saved = saved_state.SavedStateFile(JsonStateFile(DISKS, unpack_state(archive, tmp_path) / saved_state.STATE_FILE))
+    await saved.load()
+    assert saved.detect_reboot(1, clock.now().timestamp())
+    assert saved.has_run(f"{STOPPED_SERVICE}.service")
+    assert saved.state.daemons == set(expected(archive)["daemons"])
