@@ -7,11 +7,11 @@ from pathlib import Path
 
 ENFORCE_FILE = Path("/sys/fs/selinux/enforce")
 
-MOVED_TYPES = frozenset({"admin_home_t", "user_home_t", "user_home_dir_t", "user_tmp_t", "tmp_t"})
+_MOVED_TYPES = frozenset({"admin_home_t", "user_home_t", "user_home_dir_t", "user_tmp_t", "tmp_t"})
 """What a file keeps when it is moved from a home directory or from /tmp."""
-FALLBACK_TYPES = frozenset({"var_t", "default_t"})
-"""What the policy gives to a path for which it has no rule, such as /srv/images or /data."""
-WRONG_TYPES = MOVED_TYPES | FALLBACK_TYPES
+_FALLBACK_TYPES = frozenset({"var_t", "default_t", "mnt_t", "unlabeled_t"})
+"""What a path has until someone labels it, such as /srv/images, /data, /mnt/store or a newly formatted disk."""
+WRONG_TYPES = _MOVED_TYPES | _FALLBACK_TYPES
 """Not meant for the files of any service. Any other type may be right in a site's policy."""
 
 

@@ -91,6 +91,8 @@ def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
     )
     fix = relabel_command(labels)
     todo = Message("correct the labels: `{}`", fix)
+    if any(label.needs_rule for label in labels):
+        todo = Message("{}. If you have a rule of your own for that directory, run only restorecon", todo)
     return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 

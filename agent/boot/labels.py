@@ -20,6 +20,11 @@ class WrongLabel(NamedTuple):
     tree: Path
     """The resolved path of the store or the boot directory, whichever has it."""
 
+    @property
+    def needs_rule(self) -> bool:
+        """Whether the tree seems to have no rule. A wrong label below it is no evidence of that."""
+        return self.path == self.tree
+
 
 def find_wrong_labels(tree: Path, paths: Iterable[Path]) -> list[WrongLabel]:
     """Return the first wrong label on the way from `tree` to each path. Blocks.
@@ -37,13 +42,16 @@ def find_wrong_labels(tree: Path, paths: Iterable[Path]) -> list[WrongLabel]:
 
 
 def relabel_command(labels: Collection[WrongLabel]) -> Command:
-    """Return the line that corrects the labels. It first adds a rule for each tree that seems to have none."""
-    trees = {label.tree for label in labels if label.path == label.tree or label.type in selinux.FALLBACK_TYPES}
+    """Return the line that corrects the labels. It first adds a rule for each tree that needs one.
+
+    On RHEL 9 and 10, `semanage fcontext -a` replaces a rule that exists. Earlier versions fail instead.
+    """
+    trees = {label.tree for label in labels if label.needs_rule}
     paths = {label.path for label in labels if label.tree not in trees}
     line = command("restorecon", "-R", *sorted(trees | paths), root=True)
     for tree in sorted(trees, reverse=True):
         add_rule = command("semanage", "fcontext", "-a", "-t", "httpd_sys_content_t", _tree_pattern(tree))
-        line = add_rule.then(line, ";")  # semanage may fail because the rule exists.
+        line = add_rule.then(line, ";")
     return line
 
 

@@ -49,20 +49,26 @@ def find_problems(place, types, mode="1"):
     [
         ({KERNEL: "admin_home_t"}, KERNEL, False),
         ({KERNEL: "user_tmp_t", "store/kernels": "user_tmp_t"}, "store/kernels", False),
-        ({KERNEL: "var_t"}, "store", True),
+        ({KERNEL: "var_t", "store": "httpd_sys_rw_content_t"}, KERNEL, False),
+        ({"store/kernels": "unlabeled_t"}, "store/kernels", False),
+        ({KERNEL: "var_t", "store": "var_t"}, "store", True),
+        ({"store": "unlabeled_t"}, "store", True),
+        ({"store": "mnt_t"}, "store", True),
         ({"store": "user_home_t"}, "store", True),
         ({"boot": "default_t"}, "boot", True),
-        ({"boot/compute": "var_t"}, "boot", True),
-        ({"boot/compute/boot.ipxe": "var_t"}, "boot", True),
-        ({"boot/compute/kernel": "var_t"}, "boot", True),
+        ({"boot/compute": "var_t"}, "boot/compute", False),
+        ({"boot/compute/boot.ipxe": "var_t"}, "boot/.sets/*/boot.ipxe", False),
+        ({"boot/compute/kernel": "var_t"}, "boot/.sets/*/kernel", False),
     ],
 )
 def test_a_wrong_label_is_a_warning_with_its_correction(tmp_path, types, restored, adds_rule):
     (finding,) = find_problems(tmp_path, types)
 
     assert (finding.level, finding.cause, len(finding.items)) == ("warning", "boot-label", 1)
-    assert finding.command.endswith(f"restorecon -R {tmp_path / restored}")
+    (path,) = tmp_path.glob(restored)
+    assert finding.command.endswith(f"restorecon -R {path}")
     assert finding.command.startswith("semanage") == adds_rule
+    assert ("a rule of your own" in finding.todo) == adds_rule
 
 
 @pytest.mark.root

@@ -12,6 +12,7 @@ import pytest
 from agent.base.names import ETCD_UNIT, SERVICE_UNIT
 from tests.journey.page import Page
 from tests.support.documents import ROOT
+from tests.support.heads.head import AUTO_CONFIG, SOCKET
 from tests.vm.machine import Machine, boot
 
 pytestmark = pytest.mark.timeout(3600)
@@ -117,6 +118,17 @@ def test_the_advice_labels_an_image_that_was_moved_into_the_store(head: Machine)
     assert "1 head now serves node." in head.run("cw-headctl bootconfigs set node --wait")
 
 
+def test_the_advice_for_one_file_keeps_the_rule_of_the_site(head: Machine) -> None:
+    head.run("chcon -t var_t /srv/images/moved")
+    assert download_image(head) == "403"
+
+    advice = read_problems(head)["boot-label"]["command"]
+    head.run(advice)
+
+    assert "semanage" not in advice
+    assert download_image(head) == "200"
+
+
 def test_the_manual_opens_each_port_only_to_its_network(head: Machine) -> None:
     head.run("sysctl net.ipv4.icmp_ratemask=0")  # Otherwise the kernel sends only the first rejections.
     for net, interface in INTERFACES.items():
@@ -164,9 +176,15 @@ def test_the_advice_starts_an_agent_whose_base_ini_was_moved_into_place(head: Ma
 
 def test_the_agent_starts_with_a_base_ini_that_is_web_content(head: Machine) -> None:
     """Debian's policy allows this without the agent's module too."""
+    uid = head.run(f"sed -n 's/^uid = //p' {AUTO_CONFIG}")
+    head.run(f"echo 'head.uid = {uid}' >> {BASE_INI} && sed -i '/^uid = /d' {AUTO_CONFIG}")
     head.run("chcon -R -t httpd_sys_rw_content_t /opt/scyld")
 
     head.run(f"systemctl restart {SERVICE_UNIT}")
+
+    settings = json.loads(head.run(f"curl -s --unix-socket /{SOCKET} http://head/head/config"))["data"]
+    (setting,) = (one for one in settings if (one["section"], one["key"]) == ("head", "uid"))
+    assert (setting["value"], setting["origin"]) == (uid, f"{BASE_INI}: head.uid")
 
 
 def test_the_manual_loads_the_module_without_the_rpm(head: Machine) -> None:
