@@ -3,6 +3,8 @@
 %global private /usr/lib/%{name}
 %global programs /usr/libexec/%{name}
 %global policy clusterware_head_agent
+# As Fedora's packaging guide says: above the distribution's modules (100), and below the site's (400).
+%global priority 200
 %if 0%{?rhel} >= 10
 %global bundled 0
 %global bindings pydbus
@@ -57,6 +59,10 @@ Requires:       procps-ng
 Requires:       systemd >= 252
 Requires(post): /usr/bin/python3.12
 Requires(post): systemd
+# If the same transaction installs a policy, as a kickstart does, that and semodule must come first. The guide puts these
+# into a subpackage. Here they are conditions, so that one file is enough to install the agent.
+Requires(post): (selinux-policy-base if selinux-policy)
+Requires(post): (policycoreutils if selinux-policy)
 %if %{bundled}
 Requires:       gobject-introspection
 %else
@@ -129,9 +135,9 @@ tools/bin/python -I -B -c 'import sys; sys.path[:0] = sys.argv[1:]; import agent
 # After a failure, do the other steps too. RPM reports the status, and keeps the package installed.
 status=0
 module=/usr/share/selinux/packages/%{policy}.pp
-if command -v semodule > /dev/null && ! semodule -i $module; then
+if { [ -e /etc/selinux/config ] || command -v semodule > /dev/null; } && ! semodule -X %{priority} -i $module; then
     echo "%{name}: cannot load the SELinux module, so an enforcing system will not start the agent." \
-        "Fix the error above, then run: semodule -i $module" >&2
+        "Fix the error above, then run: semodule -X %{priority} -i $module" >&2
     status=1
 fi
 systemd-sysusers %{name}.conf || status=1
@@ -152,6 +158,12 @@ else
 fi
 exit $status
 
+%triggerun -- %{name} < 0.10.0
+# Those versions loaded the module with the site's priority, where it would hide the new one.
+if command -v semodule > /dev/null; then
+    semodule -X 400 -r %{policy} 2> /dev/null || :
+fi
+
 %preun
 if [ $1 -eq 0 ]; then
     systemctl --no-reload disable --now %{name}.socket %{name}.service %{name}-etcd.service 2> /dev/null || :
@@ -160,7 +172,7 @@ fi
 %postun
 if [ $1 -eq 0 ]; then
     if command -v semodule > /dev/null; then
-        semodule -r %{policy} || :
+        semodule -X %{priority} -r %{policy} || :
     fi
     # Without the agent, this permission has no use. `config apply` writes it again.
     rm -f /etc/polkit-1/rules.d/60-%{name}.rules

@@ -6,6 +6,8 @@ import json
 import os
 import re
 import struct
+import subprocess
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -62,6 +64,29 @@ def test_make_builds_for_the_release_on_which_it_runs(built: Path) -> None:
     assert (built / "programs/cw-headctl").read_text().splitlines()[0].endswith("/python3.12 -I")
 
 
+def build_empty_rpm(directory, name, version="1", tags=""):
+    spec = directory / f"{name}.spec"
+    header = f"Name: {name}\nVersion: {version}\nRelease: 1\nSummary: -\nLicense: -\nBuildArch: noarch\n"
+    spec.write_text(f"{header}{tags}\n%description\n%files\n")
+    subprocess.run(["rpmbuild", "--quiet", "-bb", "--define", f"_topdir {directory}", spec], check=True)
+    return directory / f"RPMS/noarch/{name}-{version}-1.noarch.rpm"
+
+
+def test_a_kickstart_installs_the_policy_and_semodule_before_the_agent(built, tmp_path):
+    (package,) = built.glob(f"{NAME}-{__version__}-1.el9.*.rpm")
+    others = [
+        build_empty_rpm(tmp_path, "selinux-policy"),
+        build_empty_rpm(tmp_path, "selinux-policy-targeted", tags="Provides: selinux-policy-base"),
+        build_empty_rpm(tmp_path, "policycoreutils"),
+    ]
+    options = ("--root", tmp_path / "root", "--install", "--verbose", "--justdb", "--nodeps", "--noscripts")
+
+    done = subprocess.run(["rpm", *options, package, *others], capture_output=True, text=True, check=True)
+
+    order = re.findall(r"(?m)^([a-z-]+)-\d", done.stdout)
+    assert {"selinux-policy-targeted", "policycoreutils"} <= set(order[: order.index(NAME)])
+
+
 def test_the_rpm_from_its_installation_to_its_removal(
     built: Path, bare: Heads, head: Head, boot: Callable[[], Head], current: Path
 ) -> None:
@@ -107,8 +132,9 @@ def test_the_rpm_from_its_installation_to_its_removal(
     assert head.run("find", "/usr/lib", "/usr/libexec", "-maxdepth", "1", "-name", NAME).stdout == ""
     assert head.path(f"{STATE}/ca.pem").exists()
     calls = head.path("/root/semodule.log").read_text().splitlines()
-    assert calls == [f"-i {MODULE}", f"-i {MODULE}", "-r clusterware_head_agent"]
+    assert calls == [f"-X 200 -i {MODULE}", f"-X 200 -i {MODULE}", "-X 200 -r clusterware_head_agent"]
 
+    check_an_upgrade_removes_the_former_module(head, file)
     check_a_refused_selinux_module_is_reported(head, file)
 
 
@@ -168,12 +194,24 @@ def check_the_ten_endpoints(cluster: Cluster, caller: Head, head: Head) -> None:
     wait_for(lambda: Cluster(cluster.run, [head]).well(head), "the head to run alone", 60, 0.5)
 
 
+def check_an_upgrade_removes_the_former_module(head, file):
+    with tempfile.TemporaryDirectory() as directory:
+        rpm(head, "--install", put(head, build_empty_rpm(Path(directory), NAME, version="0.9.0")))
+    log = head.write("/root/semodule.log", "")
+
+    rpm(head, "--upgrade", file)
+
+    assert log.read_text().splitlines() == [f"-X 200 -i {MODULE}", "-X 400 -r clusterware_head_agent"]
+    rpm(head, "--erase", NAME)
+
+
 def check_a_refused_selinux_module_is_reported(head: Head, file: str) -> None:
-    head.write("/usr/sbin/semodule", "#!/bin/sh\nexit 1\n", 0o755)
+    head.run("rm", "/usr/sbin/semodule")
+    head.write("/etc/selinux/config", "SELINUX=enforcing\n")
 
     errors = rpm(head, "--install", file, check=False).stderr
 
-    assert f"then run: semodule -i {MODULE}" in errors
+    assert f"then run: semodule -X 200 -i {MODULE}" in errors
     assert "scriptlet failed" in errors
     assert head.path(f"/etc/polkit-1/rules.d/60-{NAME}.rules").exists()  # The later steps have run.
 

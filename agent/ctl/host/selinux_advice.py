@@ -14,6 +14,8 @@ from agent.base.selinux import WRONG_TYPES
 _MODULE = "clusterware_head_agent"
 _COMPILED = Path(f"/usr/share/selinux/packages/{_MODULE}.pp")
 """Only the rpm has it."""
+_PACKAGE_PRIORITY = "200"
+"""As in the rpm's scripts, so that its upgrade replaces the module and its removal finds it."""
 _MODULE_TYPES = frozenset(
     {"sshd_key_t", "httpd_sys_content_t", "httpd_sys_ra_content_t", "httpd_sys_rw_content_t", "httpd_sys_script_exec_t"}
 )
@@ -39,7 +41,8 @@ def advise_on_labels(files: Mapping[Path, str | None], *, needs_module: bool) ->
 
 def _advise_on_module() -> Message:
     if _COMPILED.exists():
-        return Message("Load the agent's policy module: `{}`", command("semodule", "-i", _COMPILED, root=True))
+        load = command("semodule", "-X", _PACKAGE_PRIORITY, "-i", _COMPILED, root=True)
+        return Message("Load the agent's policy module: `{}`", load)
     return Message("Install the package checkpolicy, and load the agent's policy module: `{}`", _build_command())
 
 
