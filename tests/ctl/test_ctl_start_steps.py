@@ -14,7 +14,8 @@ LoadCredential=key:/etc/old
 StateDirectory=agent
 InaccessiblePaths=-/root /secret
 # ReadWritePaths=/comment
-ReadWritePaths="-/srv/50%% full" /srv/boot
+ReadWritePaths="-/srv/50%% full" /srv/boot:old
+BindReadOnlyPaths=-/mnt/isos:/srv/isos:rbind
 LoadCredential=key:/etc/new key
 ExecStart=
 ExecStart=:/opt/bin/python --config /etc/a.ini
@@ -46,7 +47,7 @@ def test_the_status_names_the_step(shown, name):
     ("status", "files"),
     [
         ("203", ["/opt/bin/python"]),
-        ("226", ["/srv/50% full", "/srv/boot", "/secret", "/var/lib/agent"]),
+        ("226", ["/srv/50% full", "/srv/boot:old", "/mnt/isos", "/secret", "/var/lib/agent"]),
         ("243", ["/etc/new key"]),
     ],
 )
