@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import subprocess
+from collections.abc import Iterable
 from pathlib import Path
 
 from agent.config.auto_file import AUTO_PATH
@@ -27,6 +29,9 @@ _JOURNALCTL = (
 
 _SECRET_NAME = "(?:pass(?:wd|word|phrase)?|pwd|secret|token|credential|key|entitlement)"
 _SECRET_VALUE = r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s,;&"']+)"""
+_SYSTEM_ERROR = "|".join(re.escape(os.strerror(code)) for code in errno.errorcode)
+_SEPARATOR = rf"""\s*(?:=|:(?! (?:{_SYSTEM_ERROR})[.,;:)"']*(?:$|(?<=\W)\s)))\s*"""
+"""Between a name and its secret. In `host_key: Permission denied`, no secret follows."""
 _SECRET_HINT = "(?i)[?&]|pwd|pass|secret|token|credential|key|entitlement|bearer|authorization|cookie|eyJ|@"
 """Every line with a secret matches this. It is faster than `_SECRETS`."""
 _SECRETS = (
@@ -40,9 +45,9 @@ _SECRETS = (
     # Every value in the query of a URL.
     r"""([?&][\w.-]+=)[^\s&"']+""",
     # A line of a configuration file, to its end. The path of a file is no secret.
-    rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}\s*[:=]\s*)(?!/)\S.*",
+    rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}{_SEPARATOR})(?!/)\S.*",
     # Anywhere else: password=..., "api_key": "..." and --token ...
-    rf"""({_SECRET_NAME}["']?\s*[:=]\s*)(?!/){_SECRET_VALUE}""",
+    rf"""({_SECRET_NAME}["']?{_SEPARATOR})(?!/){_SECRET_VALUE}""",
     rf"(--[\w-]*{_SECRET_NAME}\s+)(?!/){_SECRET_VALUE}",
 )
 """The first group of each pattern is kept."""
@@ -69,6 +74,12 @@ def _read_configuration(path: Path) -> str:
 def redact_secrets(text: str) -> str:
     """Mask tokens, private keys, passwords, and Authorization headers."""
     return "".join(map(_redact_line, re.sub(PRIVATE_KEY, r"\1***", text).splitlines(keepends=True)))
+
+
+def redact_findings(text: str, subjects: Iterable[str]) -> str:
+    """Mask the secrets in printed findings. A subject that is a file, such as `/etc/host_key`, labels none."""
+    ends = [f"(?<=, {re.escape(subject)})(?=: )" for subject in subjects if subject.startswith("/")]
+    return "".join(map(redact_secrets, re.split("|".join(ends), text) if ends else [text]))
 
 
 def _redact_line(line: str) -> str:

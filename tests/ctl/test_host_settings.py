@@ -8,6 +8,7 @@ import pytest
 from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.config.sections import AuthConfig, EtcdConfig, HeadConfig, StateConfig
 from agent.config.whole import Config
+from agent.ctl.display.output import print_usage_warning, print_warning
 from agent.ctl.host.host_settings import choose_client_port, choose_ssh_key, find_free_port
 from tests.support.keys.ssh import pair
 
@@ -75,3 +76,11 @@ def test_no_outgoing_connection_can_take_the_port(ephemeral):
     port = find_free_port(ephemeral, ())
     assert port not in ephemeral
     assert find_free_port(ephemeral, [port]) != port
+
+
+@pytest.mark.parametrize("problem", ["No such file or directory", "it is encrypted: use a key without a passphrase"])
+def test_a_warning_about_a_key_can_be_read_and_hides_secrets(capsys, problem):
+    text = f"ignoring [auth] ssh_key = /etc/ssh/ssh_host_ecdsa_key: {problem}"
+    print_warning(f"{text}, https://admin:Hunter2@head")
+    print_usage_warning("--token Hunter2 is ignored")
+    assert capsys.readouterr().err == f"Warning: {text}, https://***@head\nWarning: --token *** is ignored\n"

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from agent.doctor.support_data import redact_secrets
+from agent.doctor.support_data import redact_findings, redact_secrets
 
 KEY = "MC4CAQAwBQYDK2VwBCIEIHunter2Hunter2Hunter2Hunter2\nHunter2Hunter2Hunter2"
 PEM = f"-----BEGIN PRIVATE KEY-----\n{KEY}\n-----END PRIVATE KEY-----"
@@ -39,6 +39,10 @@ JWT = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJIdW50ZXIyIn0.Hunter2-Hunter2_Hunter2"
         "pwd=Hunter2",
         "key = Hunter2",
         "X-Api-Key: Hunter2",
+        "/run/secrets/api_key: Hunter2",
+        "passphrase: Bad address Hunter2",
+        "password: Bad message.Hunter2",
+        "/etc/host_key: Permission denied, password: Hunter2",
         PEM,
         f"ssh_public={PEM!r} was refused",
         json.dumps({"ca_pem": PEM}),
@@ -63,7 +67,15 @@ def test_secrets_are_masked(planted: str) -> None:
         "Peer refused peer=10.1.2.3 code=not-a-known-head url=https://10.1.2.3:52390/heads",
         "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----",
         "the token has expired",
+        "ssh_key = /etc/ssh/ssh_host_ecdsa_key: No such file or directory",
+        "platform.token: Permission denied",
+        "open /etc/pki/server.key: no such file or directory. Retrying",
     ],
 )
 def test_other_text_is_not_changed(text: str) -> None:
     assert redact_secrets(text) == text
+
+
+def test_a_finding_about_a_key_can_be_read() -> None:
+    line = "failed   SSH key, /etc/ssh/host_key: cannot be used, password: {}\n"
+    assert redact_findings(line.format("Hunter2"), ["this head", "/etc/ssh/host_key"]) == line.format("***")

@@ -111,8 +111,8 @@ def _run_doctor(arguments: Arguments, agent: AgentEndpoint) -> str:
         examination = run_doctor(arguments).value
         lines = [str(line) for line in in_pipe(render_examination(examination))]
     except CliError as err:
-        lines = [str(err)]
-    return support_data.redact_secrets("\n".join([*lines, ""]))
+        return support_data.redact_secrets(f"{err}\n")
+    return support_data.redact_findings("\n".join([*lines, ""]), [finding.subject for finding in examination.findings])
 
 
 def _write_archive(path: str, heads: Iterator[HeadFiles]) -> list[ArchivedHead]:

@@ -85,10 +85,15 @@ def print_error(*texts: Text | CliError) -> None:
 
 
 def print_warning(text: str) -> None:
-    """Print a warning about the command line to standard error. Secrets that it quotes are masked."""
+    """Print a warning to standard error. Secrets that it quotes are masked, as in a failure."""
+    eprint(mask_message(Message.of(f"Warning: {text}")))
+
+
+def print_usage_warning(text: str) -> None:
+    """Print a warning that quotes the command line. That can have any secret, so it gets the mask of a report."""
     from agent.doctor.support_data import redact_secrets  # It loads the configuration, which takes long.
 
-    eprint(f"Warning: {redact_secrets(text)}")
+    print_warning(redact_secrets(text))
 
 
 def eprint_result(result: AnyResult) -> None:

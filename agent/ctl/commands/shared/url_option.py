@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agent.ctl.display.output import print_warning
+from agent.ctl.display.output import print_usage_warning
 
 _SCHEME = "[A-Za-z][A-Za-z0-9+.-]*://"
 _LIST = re.compile(rf"[,;\s]{_SCHEME}|^(?:{_SCHEME})?[^/]*,|,\s|,/|,[\w-]+(?:\.[\w-]+)+/")
@@ -14,5 +14,5 @@ _LIST = re.compile(rf"[,;\s]{_SCHEME}|^(?:{_SCHEME})?[^/]*,|,\s|,/|,[\w-]+(?:\.[
 def warn_of_url_list(text: str) -> str:
     """Return the URL as it is, because a comma can be a part of it. Warn if it looks like several."""
     if _LIST.search(text.strip()):
-        print_warning(f"{text} is taken as one URL. Where a command takes several, repeat the option for each")
+        print_usage_warning(f"{text} is taken as one URL. Where a command takes several, repeat the option for each")
     return text
