@@ -18,6 +18,7 @@ from agent.app import startup
 from agent.base.dev_hint import suggest_dev
 from agent.base.options import OptionParser, merge_repeated
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
+from agent.config.etcd_ports import check_port_changes, keep_working_ports
 from agent.config.loader import UidMissing
 from agent.config.mode import Mode
 from agent.config.system_files import AGENT_USER
@@ -64,6 +65,7 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
         config = load(arguments.config)
         if arguments.check_config:
             check_readable(arguments.config, AGENT_USER)
+            check_port_changes(config, arguments.config)
     except ConfigError as err:
         if isinstance(err, UidMissing) and not err.is_denied and (hint := suggest_dev(arguments.config)):
             print_sanitized(
@@ -83,6 +85,7 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
         return 0
     startup.delay_frequent_starts()
     _prepare_process()
+    config = keep_working_ports(config, arguments.config)
     status = _run_daemon(arguments.config, LiveConfig(config, mode or Mode()))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()

@@ -218,12 +218,7 @@ def _log_static_file_differences(live: LiveConfig) -> None:
     """Log which of root's files do not match the configuration. The agent cannot write them."""
     if "static files" in live.mode.absent_parts:
         return
-    group = system_files.store_group_id(live.config.files.root)
-    target = system_files.read_boot_target(live.config)
-    differing = system_files.find_differences(
-        live.config, lambda path: path.read_text("utf-8"), group, boot_target=target
-    )
-    if differing:
+    if differing := system_files.find_outdated_files(live.config):
         log.warning(
             "Static files differ from the configuration",
             files=[str(path) for path in differing],

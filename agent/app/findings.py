@@ -13,6 +13,7 @@ from agent.base.jobs import JobFailed
 from agent.base.loops import Loop, Loops
 from agent.cluster.etcd_member.supervisor import SEE_MEMBER_JOURNAL
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
+from agent.config.etcd_ports import check_port_changes
 from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, restart_command
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult, not_known
@@ -79,19 +80,16 @@ def _read_configuration(
         config = load(path)
     except ConfigError as err:
         return DoctorCheckResult([invalid_configuration(THIS_HEAD, err.message, is_running=True)])
+    try:
+        check_port_changes(config, path)
+    except ConfigError as err:  # The agent can start again, with the ports that its member has.
+        return DoctorCheckResult([invalid_configuration(THIS_HEAD, err.message, is_running=False)])
     changed, later = changed_keys(live.config, config)
     drop_ins = system_files.read_drop_ins()
     units = [unit for unit, text in first_drop_ins.items() if drop_ins[unit] != text]
     if not are_sockets_configured(config, sockets):
         units.append(system_files.SOCKET_UNIT)
-    group = system_files.store_group_id(config.files.root)
-    target = system_files.read_boot_target(config)
-    differing = system_files.find_differences(config, lambda file: file.read_text("utf-8"), group, boot_target=target)
-    # The list of allowed units has primary names, which are not known here. The findings of services cover it.
-    wanted = system_files.render(config, group, boot_target=target)
-    strip = system_files.without_allowed_units
-    files = [file for file, text in differing.items() if strip(text or "") != strip(wanted[file])]
-    names = [f"{file.parent.name}/{file.name}" for file in files]
+    names = [f"{file.parent.name}/{file.name}" for file in system_files.find_outdated_files(config)]
     return DoctorCheckResult([check_static_files(names), check_configuration(changed, later, units)])
 
 

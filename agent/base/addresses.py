@@ -105,9 +105,14 @@ def is_port_taken(address: str, port: int) -> bool:
     return False
 
 
-def has_listener(port: int) -> bool:
-    """Return whether any program listens at this TCP port, at any address. Blocks."""
-    return any(row[3] == _TCP_LISTEN for row in _tcp_sockets(port))
+def has_listener(port: int, address: str | None = None) -> bool:
+    """Return whether any program listens at this TCP port: at `address`, or without one at any address. Blocks."""
+    listening = {row[1].partition(":")[0] for row in _tcp_sockets(port) if row[3] == _TCP_LISTEN}
+    if address is None:
+        return bool(listening)
+    # The table does not show whether an IPv6 socket also accepts IPv4. By default it does.
+    covering = (address, "::") if ":" in address else (address, "0.0.0.0", "::", f"::ffff:{address}")
+    return not listening.isdisjoint(map(_format_for_table, covering))
 
 
 def accepted_connections(address: str, port: int) -> set[int]:
@@ -115,10 +120,14 @@ def accepted_connections(address: str, port: int) -> set[int]:
 
     A client can connect again from the same port, but then its socket has another inode.
     """
-    packed = ipaddress.ip_address(address).packed
-    local = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("I", packed))
+    local = _format_for_table(address)
     rows = (row for row in _tcp_sockets(port) if row[3] == _TCP_ESTABLISHED and row[1].startswith(f"{local}:"))
     return {int(row[9]) for row in rows} - {0}  # A socket has no inode before accept(2).
+
+
+def _format_for_table(address: str) -> str:
+    """Return an address as the kernel's tables of sockets show it."""
+    return "".join(f"{word:08X}" for (word,) in struct.iter_unpack("I", ipaddress.ip_address(address).packed))
 
 
 def _tcp_sockets(port: int) -> list[list[str]]:

@@ -31,3 +31,18 @@ def read_type(path: Path) -> str | None:
         return None
     fields = label.rstrip(b"\0").decode(errors="replace").split(":")  # user:role:type:level
     return fields[2] if len(fields) > 2 else None
+
+
+def is_enabled_or_configured(
+    enforce_file: Path = ENFORCE_FILE, config_file: Path = Path("/etc/selinux/config")
+) -> bool:
+    """Return whether SELinux is enabled, or will be after the next boot, as in an image. Permissive counts. Blocks."""
+    if os.path.exists(enforce_file):
+        return True
+    try:
+        lines = config_file.read_text("utf-8", errors="replace").lower().splitlines()
+    except OSError:
+        return False
+    settings = (line.partition("=") for line in lines)
+    modes = (value.lstrip(" \t\"'") for name, _, value in settings if name.strip() == "selinux")
+    return any(mode.startswith(("enforcing", "permissive")) for mode in modes)

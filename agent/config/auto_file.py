@@ -6,9 +6,11 @@ this file describes the machine, so it also counts for a draft that `--config` n
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 
+from agent.base.durable_files import write_atomically
 from agent.base.names import SERVICE_UNIT
 from agent.config.editor import set_key
 
@@ -16,6 +18,8 @@ AUTO_PATH = Path("/etc/clusterware-head-agent/head-agent.auto.ini")
 """Only root may write it: systemd hands the agent whichever file `auth.ssh_key` names."""
 AUTO_BACKUP = Path(f"/etc/systemd/system/{SERVICE_UNIT}.d/head-agent.auto.ini.bak")
 """Counts if a playbook deletes the file. It is not in the state directory, which the agent can write."""
+IGNORE_BACKUP_MARK = ".ignore-auto-backup"
+"""In the state directory: the backup is that of another head. Earlier releases pass over hidden files there."""
 
 HEAD_UID = "head.uid"
 SSH_KEY = "auth.ssh_key"
@@ -26,6 +30,12 @@ AutoValues = Mapping[str, str]
 """Values as they are written, by one of AUTO_KEYS."""
 
 _HEADER = "# Written by cw-headctl. To use another value, set the key in head-agent.ini, which wins.\n"
+
+
+def mark_foreign_backup(state: Path) -> None:
+    """Keep ignoring a backup that came with an image. Call it at a head's first start. Raises Unavailable. Blocks."""
+    if os.path.lexists(AUTO_BACKUP) and not os.path.lexists(AUTO_PATH):
+        write_atomically(state / IGNORE_BACKUP_MARK, b"")
 
 
 def render_auto(values: AutoValues) -> str:

@@ -14,7 +14,16 @@ from agent.base import file_presence
 from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, decode_text, normalize_uid
 from agent.config import ini
-from agent.config.auto_file import AUTO_BACKUP, AUTO_KEYS, AUTO_PATH, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.auto_file import (
+    AUTO_BACKUP,
+    AUTO_KEYS,
+    AUTO_PATH,
+    CLIENT_PORT,
+    HEAD_UID,
+    IGNORE_BACKUP_MARK,
+    SSH_KEY,
+    AutoValues,
+)
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
@@ -71,13 +80,15 @@ def load(
     env = os.environ if environ is None else environ
     given, doubts = _parse_file(path, read_text(path) if text is None else text)
     stored: ParsedFile = {}
+    auto_path = AUTO_PATH
     if auto is None:
         if len(_select_auto_keys(given)) < len(AUTO_KEYS):
-            stored = _parse_auto(_build_config(given).state.directory)
+            auto_path = _find_auto_file(_build_config(given).state.directory)
+            stored = _parse_auto(auto_path)
         auto = _select_auto_keys(stored)
     for key in auto.keys() & {SSH_KEY, CLIENT_PORT}:
         section, name = key.split(".")
-        where = str(AUTO_PATH)
+        where = str(auto_path)
         value = _parse_value(_kind_of(section, name, where), auto[key], where, key)
         given.setdefault(section, {}).setdefault(name, (where, value))
     config = _build_config(given)
@@ -93,7 +104,7 @@ def load(
             origins["head.uid"] = str(config.state.directory / UID_FILE)
         elif HEAD_UID in auto and (not uid or auto[HEAD_UID] == saved_uid(config.state.directory)):
             uid = auto[HEAD_UID]  # A head that has run keeps its uid when the platform is installed later.
-            origins[HEAD_UID] = str(AUTO_PATH)
+            origins[HEAD_UID] = str(auto_path)
         if not uid:
             raise UidMissing(
                 Message(
@@ -114,7 +125,7 @@ def load(
         head=head,
         files=files,
         origins=origins,
-        auto_lines={key: line for key, line in _locate_keys(stored).items() if origins.get(key) == str(AUTO_PATH)},
+        auto_lines={key: line for key, line in _locate_keys(stored).items() if origins.get(key) == str(auto_path)},
         doubts=tuple(doubts),
         peer_url=_peer_url(base),
         store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
@@ -129,27 +140,28 @@ def load(
 
 def read_auto(state: Path) -> dict[str, str]:
     """Return the values of head-agent.auto.ini, which need not exist. Raises ConfigError."""
-    return _select_auto_keys(_parse_auto(state))
+    return _select_auto_keys(_parse_auto(_find_auto_file(state)))
 
 
 def locate_auto(state: Path, key: str) -> str:
     """Return the file and the line of a value of `read_auto`. Raises ConfigError."""
-    return _locate_keys(_parse_auto(state))[key]
+    return _locate_keys(_parse_auto(_find_auto_file(state)))[key]
 
 
-def _parse_auto(state: Path) -> ParsedFile:
-    path = AUTO_PATH
-    if not os.path.lexists(AUTO_PATH) and _may_have_run(state):  # With neither, the machine was reset or is a clone.
-        path = AUTO_BACKUP
+def _parse_auto(path: Path) -> ParsedFile:
     parsed, _ = _parse_file(path, read_text(path))
     return parsed
 
 
-def _may_have_run(state: Path) -> bool:
-    try:
-        return file_presence.lexists(state / UID_FILE)
+def _find_auto_file(state: Path) -> Path:
+    """Return head-agent.auto.ini, or its backup if the file is gone and the backup is that of this head."""
+    if os.path.lexists(AUTO_PATH):
+        return AUTO_PATH
+    try:  # A machine without a state was reset, or is a clone.
+        is_own = file_presence.lexists(state / UID_FILE) and not file_presence.lexists(state / IGNORE_BACKUP_MARK)
     except OSError:  # An operator may not look there.
-        return True
+        is_own = True
+    return AUTO_BACKUP if is_own else AUTO_PATH
 
 
 def _locate_keys(parsed: ParsedFile) -> dict[str, str]:

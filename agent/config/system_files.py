@@ -11,7 +11,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from agent.base.advice import Command, systemctl
@@ -44,20 +44,27 @@ _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 
 
 def render(
-    config: Config, store_gid: int | None = None, primaries: Sequence[str] = (), boot_target: Path | None = None
+    config: Config,
+    store_gid: int | None = None,
+    primaries: Sequence[str] = (),
+    boot_target: Path | None = None,
+    *,
+    resolves_store: bool = False,
 ) -> dict[Path, str]:
     """Return the text of each file. Blocks.
 
     `store_gid` is the result of `store_group_id`. `primaries` are the primary names of units that the
     configuration names by an alias, because polkit gets the primary name (chronyd is chrony on Debian).
     With `boot_target`, the result of `read_boot_target`, the disk of the boot directory is not touched.
+    With `resolves_store`, the unit has the target of a linked store. Otherwise systemd follows the link at each start.
     """
     patterns = config.services.patterns
     rule = _render_polkit_rule((*patterns, *primaries))
+    store = _resolve_links(config.files.root) if resolves_store else config.files.root
     return {
         POLKIT_RULE: rule,
         SERVICE_DROP_IN: _render_service_drop_in(
-            config, _render_polkit_rule(patterns), store_gid, primaries, boot_target
+            config, _render_polkit_rule(patterns), store, store_gid, primaries, boot_target
         ),
         SOCKET_DROP_IN: _render_socket_drop_in(config),
         ETCD_DROP_IN: _render_etcd_drop_in(config),
@@ -71,15 +78,42 @@ def find_differences(
     store_gid: int | None = None,
     primaries: Sequence[str] = (),
     boot_target: Path | None = None,
+    normalize: Callable[[str], str] = str,
 ) -> dict[Path, str | None]:
-    """Return the files that differ from `render`, each with its present text, or None if it is missing.
+    """Return the files that match neither form of `render`, as `compare_files` does. Blocks."""
+    unresolved, resolved = (
+        compare_files(render(config, store_gid, primaries, boot_target, resolves_store=resolves), read, normalize)
+        for resolves in (False, True)
+    )
+    return {path: present for path, present in unresolved.items() if path in resolved}
+
+
+def find_outdated_files(config: Config) -> list[Path]:
+    """Return the files that do not match the configuration, as far as the agent can tell. Blocks for the store.
+
+    The agent may not read polkit's rules, so the service's drop-in has the digest of the rule. The list of allowed
+    units has primary names, which are not known here. The findings of services cover it.
+    """
+    differences = find_differences(
+        config,
+        lambda path: path.read_text("utf-8"),
+        store_group_id(config.files.root),
+        boot_target=read_boot_target(config),
+        normalize=without_allowed_units,
+    )
+    return list(differences)
+
+
+def compare_files(
+    wanted: Mapping[Path, str], read: Callable[[Path], str], normalize: Callable[[str], str] = str
+) -> dict[Path, str | None]:
+    """Return the files that differ from `wanted` after `normalize`, each with its text, or None if it is missing.
 
     `read` returns a file's text. If it raises OSError or UnicodeDecodeError, the result has the error instead. Files
-    that may not be read are left out. The agent may not read polkit's rules, so the service's drop-in has the digest of
-    the rule.
+    that may not be read are left out.
     """
     differences: dict[Path, str | None] = {}
-    for path, text in render(config, store_gid, primaries, boot_target).items():
+    for path, text in wanted.items():
         present: str | None
         try:
             present = read(path)
@@ -89,7 +123,7 @@ def find_differences(
             continue
         except (OSError, UnicodeDecodeError) as err:
             present = f"cannot be read: {err}"
-        if present != text:
+        if present is None or normalize(present) != normalize(text):
             differences[path] = present
     return differences
 
@@ -119,6 +153,12 @@ def read_ssh_key_path() -> str | None:
     """Return the path of the key that systemd hands to the agent. None if there is no drop-in. Blocks."""
     found = re.search("(?m)^LoadCredential=ssh_host_key:(.+)$", read_drop_ins()[SERVICE_UNIT] or "")
     return found[1].replace("%%", "%") if found else None
+
+
+def read_peer_port() -> int:
+    """Return the peer port with which the drop-in of etcd was written. Blocks."""
+    found = re.search(r"(?m)^ExecReload=.* sport = :(\d+)$", read_drop_ins()[ETCD_UNIT] or "")
+    return int(found[1]) if found else EtcdConfig().peer_port
 
 
 def read_boot_target(config: Config) -> Path | None:
@@ -251,11 +291,11 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
 
 
 def _render_service_drop_in(
-    config: Config, rule: str, store_gid: int | None, primaries: Sequence[str], boot_target: Path | None
+    config: Config, rule: str, store: Path, store_gid: int | None, primaries: Sequence[str], boot_target: Path | None
 ) -> str:
     if config.boot_directory and not boot_target:
         boot_target = _resolve_links(config.boot_directory)
-    writable = dict.fromkeys(filter(None, [_resolve_links(config.files.root), boot_target]))
+    writable = dict.fromkeys(filter(None, [store, boot_target]))
     if not config.state.directory.is_relative_to(StateConfig().directory):
         writable[config.state.directory] = None
     lines = [f"# {_HEADER}", f"# polkit rule: {hashlib.sha256(rule.encode()).hexdigest()}"]

@@ -18,6 +18,7 @@ from msgspec import Struct
 from agent.base.advice import Message, Worded, ctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
+from agent.config.auto_file import mark_foreign_backup
 from agent.config.loader import UID_FILE, saved_uid
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
 from agent.tls.certificate_authority import (
@@ -96,8 +97,10 @@ class IdentityFiles:
             self._check_owner(head.certificate)
             if reason := _reissue_reason(head.certificate, ca, subject, now):
                 head = self._issue(ca, head.key, subject, now, reason)
-        if saved_uid(self._directory) != self._uid:
+        if (former_uid := saved_uid(self._directory)) != self._uid:
             with contextlib.suppress(Unavailable):  # The disk is full.
+                if not former_uid:  # First, because the backup counts once there is a uid.
+                    mark_foreign_backup(self._directory)
                 write_atomically(self._directory / UID_FILE, f"{self._uid}\n".encode())
         allowed = addresses if reachable.allowed_addresses is None else reachable.allowed_addresses
         abandoned = self._abandoned_address

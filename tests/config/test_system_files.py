@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.selinux import is_enabled_or_configured
 from agent.config import ApiConfig, Config, FilesConfig, ServicesConfig, StateConfig
 from agent.config.sections import AuthConfig, EtcdConfig
 from agent.config.system_files import (
@@ -231,6 +232,38 @@ def test_the_drop_in_of_etcd_has_configured_paths() -> None:
 def test_systemd_gets_the_target_of_a_linked_store_if_a_unit_can_have_it(tmp_path, target, written):
     (tmp_path / "link").symlink_to(target)
 
-    drop_in = render(Config(files=FilesConfig(root=tmp_path / "link/store")))[SERVICE_DROP_IN]
+    drop_in = render(Config(files=FilesConfig(root=tmp_path / "link/store")), resolves_store=True)[SERVICE_DROP_IN]
 
     assert re.findall("ReadWritePaths=-(.*)", drop_in) == [f"{tmp_path}/{written}/store"]
+
+
+@pytest.mark.parametrize("resolves_store", [False, True])
+def test_either_form_is_current_and_only_a_resolved_link_gets_stale(tmp_path, resolves_store):
+    link = tmp_path / "link"
+    link.symlink_to("first")
+    config = Config(files=FilesConfig(root=link))
+    written = render(config, resolves_store=resolves_store)
+    assert find_differences(config, written.__getitem__) == {}
+
+    link.unlink()
+    link.symlink_to("second")
+
+    assert list(find_differences(config, written.__getitem__)) == ([SERVICE_DROP_IN] if resolves_store else [])
+
+
+@pytest.mark.parametrize(
+    ("files", "is_used"),
+    [
+        ({}, False),
+        ({"enforce": "0"}, True),
+        ({"enforce": "1", "config": "SELINUX=disabled\n"}, True),
+        ({"config": "# SELINUX=enforcing\nSELINUX=disabled\nSELINUXTYPE=enforcing\n"}, False),
+        ({"config": "SELINUXTYPE=targeted\nSELINUX=enforcing\n"}, True),
+        ({"config": 'SELINUX="Permissive" # for now\n'}, True),
+    ],
+)
+def test_selinux_counts_if_it_is_enabled_or_will_be(tmp_path, files, is_used):
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+
+    assert is_enabled_or_configured(tmp_path / "enforce", tmp_path / "config") is is_used

@@ -1,6 +1,8 @@
 """A mistake in head-agent.ini ends with its correction. The commands run in a chroot without systemd."""
 
+import socket
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -21,7 +23,7 @@ PATH = Path("{CONFIG_PATH}")
 def run(command, text):
     PATH.write_text(text, errors="surrogateescape")
     options = dict.fromkeys(config_draft.OPTION_KEYS) | dict(display=Display(assume_yes=True), yes=True)
-    return command(Namespace(config=str(PATH), agent=AgentEndpoint("/s"), **options))
+    return command(Namespace(dev_directory=None, config=str(PATH), agent=AgentEndpoint("/s"), **options))
 
 def play(command, text):
     try:
@@ -124,3 +126,93 @@ assert play(set_up, SITE)
 assert load(PATH, dict()).head.uid != "{ONE}"
 """
     assert run_in(root, PRELUDE + program) == ""
+
+
+def test_a_value_from_the_backup_has_the_backup_as_its_origin(root):
+    program = f"""
+os.unlink("{AUTO_PATH}")
+origins = load(PATH, dict()).origins
+assert [origins[key] for key in ("head.uid", "auth.ssh_key", "etcd.client_port")] == ["{AUTO_BACKUP}"] * 3
+"""
+    assert run_in(root, PRELUDE + program) == ""
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_a_clone_without_the_file_ignores_the_backup_until_it_is_rewritten(root, has_file):
+    """The rewritten backup has the same text as that of the image."""
+    state = StateConfig().directory
+    program = f"""
+def start():
+    config = load(PATH, dict())
+    addresses = HeadAddresses((), ("192.0.2.1",), config.api.listen)
+    IdentityFiles(config.state.directory, config.head.uid, lambda: addresses).load_or_issue(datetime.now(UTC))
+    return config.etcd.client_port
+
+os.unlink("{state / UID_FILE}")
+PATH.write_text(SITE + "[head]\\nuid = {ONE}\\n")
+if {has_file}:
+    assert start() == 22391
+else:
+    os.unlink("{AUTO_PATH}")
+    assert [start(), start()] == [52391, 52391]
+    check_no_unknown_state(Path("{state}"))
+    run(set_up, PATH.read_text() + "[auth]\\nssh_key = /key\\n[etcd]\\nclient_port = 22391\\n")
+    PATH.write_text(SITE)
+os.unlink("{AUTO_PATH}")
+assert start() == 22391
+"""
+    imports = """
+from datetime import UTC, datetime
+import cryptography.hazmat.backends.openssl.backend
+from agent.cluster.state.unknown_state import check_no_unknown_state
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+"""
+    assert run_in(root, PRELUDE + program, imports) == ""
+
+
+@pytest.mark.parametrize("key", ["client_port", "peer_port"])
+def test_a_port_of_another_program_is_refused_before_anything_is_written(root, key):
+    write(root, StateConfig().directory / "etcd.yaml", '{"listen-client-urls": "https://127.0.0.1:22391"}')
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        write(root, Path("/proc/net/tcp"), Path("/proc/net/tcp").read_text())
+    program = f"""
+text = SITE + "[etcd]\\n{key} = {port}\\n"
+for command in (*COMMANDS, check_config):
+    assert play(command, text) is None
+    PATH.write_text(SITE)
+    assert state() == before
+run(set_up, text)
+"""
+    error = run_in(root, PRELUDE + program, "from agent.ctl.commands.config.check import check_config")
+    assert f"{CONFIG_PATH}:4: [etcd] {key}: another program uses port {port}" in error
+
+
+def test_a_port_that_was_applied_is_not_refused_when_another_program_takes_it(root):
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        ports = f"[etcd]\nclient_port = {first.getsockname()[1]}\npeer_port = {second.getsockname()[1]}\n"
+        write(root, Path("/proc/net/tcp"), Path("/proc/net/tcp").read_text())
+    program = f"""
+run(apply_config, SITE + {ports!r})  # In an image, the listeners are those of another machine.
+os.makedirs("/run/systemd/system")
+check_port_changes(load(PATH, dict()), PATH)
+"""
+    assert run_in(root, PRELUDE + program, "from agent.config.etcd_ports import check_port_changes") == ""
+
+
+def test_a_linked_store_is_resolved_only_for_selinux(root):
+    program = """
+os.rename("/store", "/disk")
+os.symlink("/disk", "/store")
+os.mkdir("/etc/selinux")
+for mode, path in (("enforcing", "/disk"), ("disabled", "/store")):
+    Path("/etc/selinux/config").write_text("SELINUX=" + mode)
+    assert not find_differences(load(PATH, dict()))
+    run(apply_config, SITE)
+    assert f"ReadWritePaths=-{path}" in SERVICE_DROP_IN.read_text().splitlines()
+"""
+    imports = """
+from agent.config.system_files import SERVICE_DROP_IN
+from agent.ctl.host.applied_config import find_differences
+"""
+    assert run_in(root, PRELUDE + program, imports) == ""

@@ -77,9 +77,9 @@ os.chdir("/")
 """
 
 
-def run_in(root: Path, call: str) -> str:
-    """Return the exception of the call as text, or nothing if it succeeds."""
-    command = [sys.executable, "-c", _PROGRAM + call, str(root)]
+def run_in(root: Path, call: str, imports: str = "") -> str:
+    """Return the exception of the call as text, or nothing if it succeeds. `imports` run before the chroot."""
+    command = [sys.executable, "-c", imports + _PROGRAM + call, str(root)]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     return done.stderr.splitlines()[-1] if done.returncode else ""
 

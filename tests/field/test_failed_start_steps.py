@@ -54,8 +54,38 @@ def test_the_store_and_the_boot_directory_are_symbolic_links(head):
     head.write(CONFIG, "[files]\nroot = /srv/files\n[boot]\ndirectory = /srv/sets\n")
 
     assert "all well" in head.run("cw-headctl", "setup").stdout
-    assert {"-/srv/disk/files", "-/srv/disk/sets"} <= set(head.show(SERVICE_UNIT, "ReadWritePaths").split())
+    assert {"-/srv/files", "-/srv/disk/sets"} <= set(head.show(SERVICE_UNIT, "ReadWritePaths").split())
     assert "static files" not in head.run("cw-headctl", "status").stdout
+
+    head.run("sh", "-c", "cp -a /srv/disk/files /srv/disk/other && ln -sfn disk/other /srv/files")
+    assert f"To do: systemctl restart {SERVICE_UNIT}" in head.run("cw-headctl", "config", "apply").stdout
+    head.systemctl("restart", SERVICE_UNIT)
+    head.run("cw-headctl", "images", "add", "moved", "/usr/bin/true")
+    assert "Ran" not in head.run("cw-headctl", "setup").stdout
+
+
+def test_a_port_of_another_program_does_not_stop_etcd(head):
+    head.run("cw-headctl", "token", "--join", timeout=180)
+    head.run("systemd-run", "--socket-property=ListenStream=2379", "sleep", "infinity")
+    etcd = head.show(ETCD_UNIT, "MainPID")
+    good = head.path(CONFIG).read_text()
+    head.write(CONFIG, f"{good}\n[etcd]\nclient_port = 2379\n")
+
+    head.systemctl("restart", SERVICE_UNIT)
+
+    for words in (
+        "cw-headctl status",
+        "cw-headctl doctor",
+        "cw-headctl setup",
+        "clusterware-head-agent --check-config",
+    ):
+        done = head.run(*words.split(), check=False)
+        assert done.returncode
+        assert (done.stdout + done.stderr).count("another program uses port 2379") == 1
+    assert "2379" not in str(head.api("GET", "/head/config").data)
+    head.write(CONFIG, good)
+    assert "Ran" not in head.run("cw-headctl", "setup").stdout
+    assert head.show(ETCD_UNIT, "MainPID") == etcd
 
 
 def test_doctor_names_the_step_at_which_etcd_fails(head):

@@ -1,6 +1,7 @@
 """An administrator makes a mistake in head-agent.ini and puts the old file back, or a playbook deletes our file."""
 
 import json
+import re
 
 import pytest
 
@@ -71,6 +72,7 @@ def test_the_agent_starts_as_before_without_the_auto_file(head):
     files = generated_files(head)
     assert (before["auth", "ssh_key"], before["etcd", "client_port"]) == (KEY, "22391")
     head.path(AUTO_CONFIG).unlink()
+    assert set(re.findall(r"auto\.ini\S*", said(head, "config", "show"))) == {"auto.ini.bak"}
     head.systemctl("restart", UNIT)
     assert values_in_use(head) == before
     assert "all well" in said(head, "doctor")
@@ -93,9 +95,21 @@ def test_a_wrong_value_that_is_stored_already_is_located_and_corrected(head, sec
     assert values_in_use(head) == before
 
 
+def test_a_single_head_does_not_remember_a_taken_port_after_a_restart(head):
+    before = values_in_use(head), generated_files(head)
+    head.write(CONFIG, f"{SITE}[etcd]\nclient_port = {ETCD_PORT}\n")
+    head.systemctl("restart", UNIT)
+    assert f"another program uses port {ETCD_PORT}" in said(head, "setup")
+    head.write(CONFIG, SITE)
+    assert "all well" in said(head, "setup")
+    assert (values_in_use(head), generated_files(head)) == before
+
+
 def test_setup_applies_a_new_host_name(head):
     head.run("sh", "-c", "hostname mgmt1; cw-headctl ca > /root/ca.pem")
-    assert "mgmt1" in said(head, "doctor")
+    doctor = head.run("cw-headctl", "doctor", check=False)
+    assert "mgmt1" in doctor.stdout
+    assert (doctor.returncode, head.run("cw-headctl", "status", check=False).returncode) == (3, 0)
     assert "all well" in said(head, "setup")
     resolve = f"mgmt1:{PORT}:{head.address}"
     head.run("curl", "-fsS", "--cacert", "/root/ca.pem", "--resolve", resolve, f"https://mgmt1:{PORT}/healthz")

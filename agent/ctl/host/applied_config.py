@@ -9,6 +9,7 @@ from pathlib import Path
 from agent.base.advice import Message, Text
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.auto_file import AutoValues
+from agent.config.etcd_ports import check_port_changes
 from agent.ctl.display.errors import CliError, ExitStatus
 
 
@@ -24,6 +25,14 @@ def load_config(path: Path, auto: AutoValues | None = None) -> Config:
     if problem := system_files.find_unusable_value(config):
         raise CliError(f"{path}: {problem}")
     return config
+
+
+def refuse_unusable_ports(config: Config, path: Path) -> None:
+    """Raise CliError if etcd could not listen at a port that changes. Call it before anything is stored."""
+    try:
+        check_port_changes(config, path)
+    except ConfigError as err:
+        raise CliError(err.message) from None
 
 
 def format_warnings(config: Config) -> list[Text]:

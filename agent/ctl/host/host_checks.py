@@ -19,6 +19,7 @@ from agent.base.installation import IS_PIP
 from agent.base.mounts import find_missing_mount
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.auto_file import SSH_KEY
+from agent.config.etcd_ports import check_port_changes
 from agent.config.system_files import AGENT_USER, ETCD_UNIT, SERVICE_UNIT, is_booted
 from agent.ctl.display.errors import CliError
 from agent.ctl.host import (
@@ -156,6 +157,7 @@ def _load_config(path: str) -> tuple[Config | None, Text | None]:
     try:
         config = load(Path(path), {})
         check_readable(Path(path), AGENT_USER)
+        check_port_changes(config, Path(path))
         return config, None
     except ConfigError as err:
         if err.is_denied and os.geteuid() != 0:

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import os
-import re
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from agent.base import file_presence
 from agent.base.addresses import has_listener
 from agent.base.mounts import find_missing_mount
 from agent.base.names import SERVICE_UNIT
+from agent.base.untrusted_files import read_json_object
 from agent.config import Config, system_files
 from agent.config.auto_file import AUTO_BACKUP, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.etcd_ports import find_port_problem, read_member_ports
 from agent.config.loader import locate_auto, saved_uid
 from agent.ctl.display.output import print_warning
 from agent.ctl.host.host_checks import ssh_key_problem
@@ -25,7 +26,6 @@ _OTHER_HOST_KEYS = ("ssh_host_ecdsa_key", "ssh_host_rsa_key")
 _KEY_IN_USE = Path("/run/credentials", SERVICE_UNIT, "ssh_host_key")
 _EPHEMERAL_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _PREFERRED_PORT = 22391
-_MAX_JSON_BYTES = 65536
 
 
 class HostSetting(NamedTuple):
@@ -47,7 +47,7 @@ def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callabl
         values[HEAD_UID] = saved_uid(config.state.directory) or stored[HEAD_UID]
     defaults = Config()
     ssh_key = _find_key_in_use()
-    port = _read_member_port(config.state.directory) or ask_for_port()
+    port = _find_port_in_use(config, ask_for_port)
     for key, used, default in (
         (SSH_KEY, ssh_key, defaults.auth.ssh_key),
         (CLIENT_PORT, port, defaults.etcd.client_port),
@@ -97,11 +97,16 @@ def select_values_to_store(config: Config, in_use: AutoValues, of_site: AutoValu
     return values
 
 
-def _read_member_port(state: Path) -> str | None:
-    """Return the client port of this head's etcd member, or None if it has none."""
-    settings = _read_json(state / "etcd.yaml") or {}
-    found = re.search(r":(\d{1,5})$", str(settings.get("listen-client-urls")))
-    return found[1] if found else None
+def _find_port_in_use(config: Config, ask_for_port: Callable[[], str | None]) -> str | None:
+    """Return the client port of this head's etcd member, or else that of the agent if a member could use it."""
+    if member := read_member_ports(config.state.directory):
+        return str(member.client_port)
+    port = ask_for_port()
+    if port is None or not port.isdecimal():
+        return None
+    # After a plain restart, the agent may have a port that `setup` would refuse.
+    in_use = replace(config, etcd=replace(config.etcd, client_port=int(port)))
+    return None if find_port_problem(in_use, int(port), member=None) else port
 
 
 def choose_settings(config: Config) -> list[HostSetting]:
@@ -164,17 +169,5 @@ def _may_be_member(state: Path) -> bool:
             return False
     except OSError:
         return True
-    membership = _read_json(state / "current/membership.json")
+    membership = read_json_object(state / "current/membership.json")
     return membership is None or membership.get("engine", "sqlite") != "sqlite"
-
-
-def _read_json(path: Path) -> dict[str, Any] | None:
-    """Return the object in a file of the state directory, or None if it cannot be read."""
-    try:  # The caller is root, and the directory belongs to the agent.
-        with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
-            content = json.loads(os.read(file.fileno(), _MAX_JSON_BYTES))
-    except (OSError, ValueError, RecursionError):
-        return None
-    if isinstance(content, dict):
-        return content
-    return None

@@ -12,7 +12,7 @@ from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import degraded_if
 from agent.ctl.display.result import Result
 from agent.ctl.host import storage_directories
-from agent.ctl.host.applied_config import load_config
+from agent.ctl.host.applied_config import load_config, refuse_unusable_ports
 
 
 def apply_config(arguments: Arguments) -> Result[AppliedConfig]:
@@ -21,10 +21,11 @@ def apply_config(arguments: Arguments) -> Result[AppliedConfig]:
     # The first load finds the state directory, which has the values for the second.
     auto = find_values_in_use(arguments.agent, load_config(path))
     config = load_config(path, auto)
+    refuse_unusable_ports(config, path)
     written = write_files(path, config, auto)
     remember_site_values(path, config, auto, written.done)
     problems = storage_directories.find_problems(config)
-    pending = find_pending(arguments.agent, written.units, has_new_code=written.has_new_code)
+    pending = find_pending(arguments.agent, config, written.units, has_new_code=written.has_new_code)
     fixes = [find_fix(finding) or finding.advice for finding in pending]
     applied = AppliedConfig(config, written.done, [*fixes, *problems])
     as_json = {"done": applied.done, "todo": list(map(str, applied.todo))}

@@ -12,7 +12,7 @@ from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result
 from agent.ctl.host import storage_directories
-from agent.ctl.host.applied_config import describe_differences, load_config
+from agent.ctl.host.applied_config import describe_differences, load_config, refuse_unusable_ports
 
 
 def check_config(arguments: Arguments) -> Result[CheckedConfig]:
@@ -20,6 +20,7 @@ def check_config(arguments: Arguments) -> Result[CheckedConfig]:
     if arguments.dev_directory:
         return _check_dev(arguments.config)
     config = load_config(Path(arguments.config))
+    refuse_unusable_ports(config, Path(arguments.config))
     todo: list[Text] = [*describe_differences(config)]
     if todo:
         todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))

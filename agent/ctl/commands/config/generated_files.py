@@ -9,18 +9,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base import file_presence
+from agent.base import file_presence, selinux
 from agent.base.advice import Command, Message, ctl, systemctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.forms import FormError
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, system_files
-from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, AutoValues, render_auto
+from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, IGNORE_BACKUP_MARK, AutoValues, render_auto
 from agent.config.loader import find_auto_keys, read_auto, read_text
 from agent.ctl.display.errors import CliError, after_changes
 from agent.ctl.host import pip_setup, storage_directories
-from agent.ctl.host.applied_config import find_differences, primary_unit_names
+from agent.ctl.host.applied_config import primary_unit_names
 from agent.ctl.host.command_journal import CommandJournal
 from agent.ctl.host.host_settings import select_values_to_store
 
@@ -55,9 +55,10 @@ def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenF
         # The directories come before the drop-ins, which name the group of the store.
         done += storage_directories.create_directories(config)
         done += _store_chosen_values(config_path, config, auto)
-        changed = find_differences(config)
         group = system_files.store_group_id(config.files.root)
-        files = system_files.render(config, group, primary_unit_names(config))
+        resolves_store = selinux.is_enabled_or_configured()  # Its policy may forbid systemd to follow the link.
+        files = system_files.render(config, group, primary_unit_names(config), resolves_store=resolves_store)
+        changed = system_files.compare_files(files, Path.read_text)
         for path in changed:
             replace_file(path, files[path])
             done.append(f"Wrote {path}")
@@ -76,7 +77,7 @@ def remember_site_values(config_path: Path, config: Config, auto: AutoValues, do
     """
     with after_changes(done), _audit_changes(config) as changes:
         of_site = find_auto_keys(config_path, read_text(config_path))
-        written = _write_auto_file(select_values_to_store(config, auto, of_site))
+        written = _write_auto_file(config, select_values_to_store(config, auto, of_site))
         changes += [line for line in written if line not in done]
     done += changes
 
@@ -126,10 +127,10 @@ def _store_chosen_values(config_path: Path, config: Config, auto: AutoValues) ->
     """Store the values that the agent needs for its start. What is stored for the site's own keys does not change."""
     of_site = find_auto_keys(config_path, read_text(config_path))
     unchanged = {key: value for key, value in read_auto(config.state.directory).items() if key in of_site}
-    return _write_auto_file(select_values_to_store(config, {**auto, **unchanged}, of_site={}))
+    return _write_auto_file(config, select_values_to_store(config, {**auto, **unchanged}, of_site={}))
 
 
-def _write_auto_file(values: AutoValues) -> list[str]:
+def _write_auto_file(config: Config, values: AutoValues) -> list[str]:
     """Store the values, and their backup. Returns the changes."""
     text = render_auto(values)
     stale = []
@@ -139,6 +140,8 @@ def _write_auto_file(values: AutoValues) -> list[str]:
         stale.append(AUTO_BACKUP)
     for path in stale:
         replace_file(path, text)
+    if os.path.lexists(mark := config.state.directory / IGNORE_BACKUP_MARK):  # Now the backup is that of this head.
+        mark.unlink()
     return [f"Wrote {path}" for path in stale]
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from agent import __version__
 from agent.app.wire import SHOW_CONFIG
@@ -40,7 +42,9 @@ def _ask_for_client_port(agent: AgentEndpoint) -> str | None:
     return None
 
 
-def find_pending(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_code: bool) -> list[Finding]:
+def find_pending(
+    agent: AgentEndpoint, config: Config, changed_units: Sequence[str], *, has_new_code: bool
+) -> list[Finding]:
     """Return why the agent does not use the configuration yet, as the agent itself says.
 
     If it cannot say this, or has another version, it needs a restart, together with the changed units.
@@ -50,14 +54,28 @@ def find_pending(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_
     with suppress(CliError):
         report = request_report(agent, "ask what the agent uses")
         findings = [finding for finding in report.findings if finding.check == "configuration"]
-        # The agent notices neither that its units run another installation now, nor a new host name.
-        is_outdated = has_new_code or check_host_name(report.host_name, socket.gethostname())
+        # The agent does not notice another installation in its units, a new host name, or a new target of its store.
+        has_new_name = check_host_name(report.host_name, socket.gethostname())
+        is_outdated = has_new_code or has_new_name or _has_store_moved(config.files.root)
         is_enough = not is_outdated or any(finding.cause == Cause.RESTART_NEEDED for finding in findings)
         if findings and report.version == __version__ and is_enough:
             return [finding for finding in findings if finding.level is not Level.OK]
     command = system_files.restart_command([system_files.SERVICE_UNIT, *filter(is_active, changed_units)])
     todo = Message.of(command)
     return [warning("configuration", THIS_HEAD, "restart needed", todo, cause=Cause.RESTART_NEEDED, command=command)]
+
+
+def _has_store_moved(store: Path) -> bool:
+    """Return whether a linked store is read-only just in the agent's sandbox, which has the target of its start."""
+    target = os.path.realpath(store)
+    if target == str(store):
+        return False
+    command = ["systemctl", "show", "--property=MainPID", "--value", system_files.SERVICE_UNIT]
+    pid = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+    try:
+        return bool(os.statvfs(f"/proc/{pid}/root{target}").f_flag & ~os.statvfs(target).f_flag & os.ST_RDONLY)
+    except OSError:
+        return False
 
 
 def find_fix(finding: Finding) -> Command | None:

@@ -23,6 +23,7 @@ from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.interaction import prompt
 from agent.ctl.display.result import notice
 from agent.ctl.host import host_settings
+from agent.ctl.host.applied_config import refuse_unusable_ports
 
 OPTION_KEYS = {
     "uid": ("head", "uid"),
@@ -67,6 +68,7 @@ def draft_config(arguments: Arguments) -> ConfigDraft:
     edited = _parse_config(path, text, auto)
     chosen = host_settings.choose_settings(edited)
     auto |= {f"{setting.section}.{setting.key}": setting.value for setting in chosen}
+    refuse_unusable_ports(_parse_config(path, text, auto), path)
     kept = [setting for setting in describe(edited) if setting["origin"] == str(AUTO_PATH) and setting["key"] != "uid"]
     return ConfigDraft(path, text, is_edited=text != before, auto=auto, chosen=chosen, kept=kept)
 

@@ -51,7 +51,7 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
         remember_site_values(draft.path, config, draft.auto, done)
         setup = Setup(done, config, draft.kept)
         return Result(setup, views.prepared, json=_to_json(setup), changed=bool(done))
-    _start_agent(arguments.agent, written, done)
+    _start_agent(arguments.agent, config, written, done)
     doctor = run_doctor(arguments)
     if doctor.value.has_answered:
         remember_site_values(draft.path, config, draft.auto, done)
@@ -88,10 +88,10 @@ def _enable_agent(done: list[str]) -> None:
         done.append("Enabled the agent. It starts when this system boots")
 
 
-def _start_agent(agent: AgentEndpoint, written: WrittenFiles, done: list[str]) -> None:
+def _start_agent(agent: AgentEndpoint, config: Config, written: WrittenFiles, done: list[str]) -> None:
     """Start the agent. If it runs, reload or restart only what the configuration needs."""
     if is_active(system_files.SERVICE_UNIT):
-        pending = find_pending(agent, written.units, has_new_code=written.has_new_code)
+        pending = find_pending(agent, config, written.units, has_new_code=written.has_new_code)
         commands = [fix for finding in pending if (fix := find_fix(finding))]
     else:
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
