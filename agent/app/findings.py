@@ -81,7 +81,8 @@ def _read_configuration(
     except ConfigError as err:
         return DoctorCheckResult([invalid_configuration(THIS_HEAD, err.message, is_running=True)])
     try:
-        check_port_changes(config, path)
+        if config.etcd != live.config.etcd:  # Otherwise leave the state's disk alone: this is a thread of the store.
+            check_port_changes(config, path)
     except ConfigError as err:  # The agent can start again, with the ports that its member has.
         return DoctorCheckResult([invalid_configuration(THIS_HEAD, err.message, is_running=False)])
     changed, later = changed_keys(live.config, config)
