@@ -12,7 +12,7 @@ from agent.config import Config
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient, PeerResponse
 from agent.web.event_streams import EVENT_STREAM_TYPE, split_at_events
-from agent.web.request_context import RequestContext, Result, parse_object, read_body
+from agent.web.request_context import RequestContext, Result, is_absent_body, parse_object, read_body
 from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
@@ -46,7 +46,7 @@ async def forward(
         uid,
         http.method,
         path,
-        parse_object(raw) if raw.strip() else None,
+        None if is_absent_body(raw) else parse_object(raw),
         timeout=config.services.timeout + _EXTRA_TIMEOUT,
         headers=headers,
         largest=MAX_RELAYED_BYTES,

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 
 from agent.base.errors import BadRequest, InvalidValue
 from agent.base.forms import decode_text, parse_boolean
-from agent.web.request_context import parse_object
+from agent.web.request_context import is_absent_body, parse_object
 from agent.web.router import SCOPE, Route
 
 _REMARKS = (
@@ -38,10 +38,10 @@ def check_means_all(route: Route, query: Mapping[str, str], body: bytes) -> None
 
 def _parse_fields(body: bytes) -> list[tuple[str, object]] | None:
     """Return the fields of a JSON object or of a form. None for any other body."""
+    if is_absent_body(body):
+        return []
     with suppress(BadRequest, UnicodeError):
         text = decode_text(body).strip()
-        if text in ("", "null"):
-            return []
         return list(parse_qsl(text, keep_blank_values=True) if _FORM.fullmatch(text) else parse_object(body).items())
     return None
 

@@ -135,14 +135,16 @@ class RequestContext:
         return parse_object(await self._read_body())
 
     async def body_as(self, shape: type[T], *, optional: bool = False) -> T:
-        """Return the body as a msgspec Struct. With `optional`, an empty body counts as {}.
+        """Return the body as a msgspec Struct. With `optional`, an empty body or `null` counts as {}.
 
         Raises BadRequest, ContentTooLarge, InvalidValue.
         """
         raw = await self._read_body()
-        if len(raw) > _MAX_PARSED_IN_LOOP:
-            return await asyncio.to_thread(lambda: convert_body(parse_object(raw), shape))
-        return convert_body({} if optional and not raw.strip() else parse_object(raw), shape)
+
+        def parse() -> T:
+            return convert_body({} if optional and is_absent_body(raw) else parse_object(raw), shape)
+
+        return await asyncio.to_thread(parse) if len(raw) > _MAX_PARSED_IN_LOOP else parse()
 
     async def _read_body(self) -> bytes:
         limit = self.max_body
@@ -215,6 +217,14 @@ def explain_body_errors(too_late: str) -> Iterator[None]:
         raise BadRequest("the body's transfer encoding is broken") from err
     except OSError as err:
         raise BadRequest("the client disconnected before its body had arrived") from err
+
+
+def is_absent_body(raw: bytes) -> bool:
+    """Return whether a body is empty or `null`, which Ansible's `uri` sends if a task has no body."""
+    try:
+        return decode_text(raw).strip() in ("", "null")
+    except UnicodeError:
+        return False
 
 
 def parse_object(raw: bytes) -> dict[str, Any]:

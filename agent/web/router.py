@@ -60,7 +60,7 @@ class Route(Generic[Data]):
     file_parts: tuple[str, ...] = ()
     """With a body of bytes: it is multipart, and can have these files after its `fields`."""
     body_optional: bool = False
-    """An empty body counts as {}."""
+    """An empty body, or `null`, counts as {}."""
     dry_run_data: Any = None
     """The type of `data` with `?dry_run=1`, if it is another one."""
     extra_fields: Mapping[str, Any] = field(default_factory=dict)

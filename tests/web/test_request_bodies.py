@@ -12,8 +12,11 @@ from hypothesis import strategies as st
 
 from agent.base.errors import BadRequest, Unavailable
 from agent.web.http_metrics import HttpMetrics
-from agent.web.request_context import BODY_TIMEOUT, parse_object, read_body
+from agent.web.request_context import BODY_TIMEOUT, is_absent_body, parse_object, read_body
 from tests.base.skipping_loop import without_waiting
+from tests.support.agents.local_head import connected_heads
+from tests.support.web.http import client
+from tests.support.web.routes import ROUTES
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
@@ -48,6 +51,34 @@ def test_a_refusal_names_the_cause(body, cause):
 def test_any_body_gives_an_object_or_a_bad_request(body):
     with contextlib.suppress(BadRequest):
         assert isinstance(parse_object(body), dict)
+
+
+@pytest.mark.parametrize("body", [b"", b"\r\n", b"null", b" null\n", "null\r\n".encode("utf-16")])
+def test_null_is_no_body(body):
+    assert is_absent_body(body)
+
+
+@pytest.mark.parametrize("body", [b"{}", b"[]", b"false", b"0", b'"null"', b"null null", b"None", b"\xfc"])
+def test_other_values_are_a_body(body):
+    assert not is_absent_body(body)
+
+
+@pytest.mark.parametrize("is_forwarded", [False, True])
+async def test_null_is_accepted_only_where_the_body_is_optional(tmp_path, is_forwarded):
+    async with connected_heads(tmp_path, 2) as (first, second), client(first.unix) as http:
+        headers = {"Authorization": f"Bearer {await first.make_token('HeadsWrite')}"}
+        headers["X-Head"] = second.uid if is_forwarded else "self"
+
+        async def post(path):
+            async with http.post(path, data=b"null", headers=headers) as response:
+                return response.status, await response.json()
+
+        for route in (route for route in ROUTES if route.body_optional):
+            status, envelope = await post(route.path)
+            assert status == route.status, envelope
+        # Here {} would pause the restart policy for all services.
+        status, envelope = await post("/head/services/pause")
+        assert (status, envelope["code"]) == (400, "malformed")
 
 
 def test_all_bodies_together_have_a_limit():
