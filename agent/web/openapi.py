@@ -165,6 +165,8 @@ def build_document(routes: Sequence[Route]) -> dict[str, Any]:
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
         paths.setdefault(route.path, {})[route.method.lower()] = _operation(route, schema_of)
+        if route.method == "PATCH" and route.endpoint.body not in (None, bytes):
+            _remove_defaults(components[schema_of[route.endpoint.body]["$ref"].rpartition("/")[2]])
     return {
         "openapi": "3.1.0",
         "info": {
@@ -177,6 +179,16 @@ def build_document(routes: Sequence[Route]) -> dict[str, Any]:
         "paths": paths,
         "components": {**_COMPONENTS, "schemas": {**_COMPONENTS["schemas"], **components}},
     }
+
+
+def _remove_defaults(patch: dict[str, Any]) -> None:
+    """Remove the defaults from the schema of a PATCH's body.
+
+    An omitted field keeps its value, and no default can express that. A generated client would send null, which
+    resets the field.
+    """
+    for field in patch["properties"].values():
+        field.pop("default", None)
 
 
 def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
@@ -205,7 +217,10 @@ def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
     elif route.endpoint.body is bytes:
         operation["requestBody"] = {"required": True, "content": _FILE_CONTENT}
     elif route.endpoint.body:
-        content = {"application/json": {"schema": schema_of[route.endpoint.body]}}
+        schema = schema_of[route.endpoint.body]
+        if route.body_optional:
+            schema = {"anyOf": [schema, {"type": "null"}]}
+        content = {"application/json": {"schema": schema}}
         operation["requestBody"] = {"required": not route.body_optional, "content": content}
     return operation
 

@@ -6,7 +6,6 @@ are installed. So modules can move, and the same code reads an earlier commit.
 
 from __future__ import annotations
 
-import ast
 import http.client
 import json
 import os
@@ -20,6 +19,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from tests.releases.api_surface import REQUIRES, api_lines
+from tests.releases.error_surface import find_error_codes
 from tests.releases.finding_surface import finding_lines
 from tests.releases.table_surface import table_lines
 from tests.support.agents.daemon import Daemon, configure, started
@@ -36,7 +36,7 @@ def read_surface(tree: Path) -> dict[str, set[str]]:
     required = {line for line in api | commands if REQUIRES in line}
     return {
         "api": api - required,
-        "error-codes": error_codes(tree),
+        "error-codes": find_error_codes(tree).words,
         "commands": commands - required,
         "required": required,
         "tables": tables,
@@ -80,44 +80,6 @@ def _openapi(daemon: Daemon) -> dict:
         connection.sock.connect(str(daemon.unix))
         connection.request("GET", "/openapi.json")
         return json.load(connection.getresponse())
-
-
-def error_codes(tree: Path) -> set[str]:
-    """Return the words that the source gives to `code` or `default_code`, directly or through a constant."""
-    constants: dict[str, str] = {}
-    values: list[ast.expr] = []
-    for path in tree.glob("agent/**/*.py"):
-        for name, value in _named_values(ast.parse(path.read_text())):
-            if name in ("code", "default_code"):
-                values.append(value)
-            elif name.isupper() and isinstance(value, ast.Constant):
-                constants[name] = value.value
-    words = set()
-    for value in values:
-        match value:
-            case ast.IfExp():
-                values += [value.body, value.orelse]
-            case ast.BoolOp():
-                values += value.values
-            case ast.Constant():
-                words.add(value.value)
-            case ast.Name(id=name) | ast.Attribute(attr=name):
-                words.add(constants.get(name))
-    return {word for word in words if isinstance(word, str) and re.fullmatch(r"[a-z][a-z-]*", word)}
-
-
-def _named_values(module: ast.Module) -> Iterator[tuple[str, ast.expr]]:
-    for node in ast.walk(module):
-        match node:
-            case (
-                ast.keyword(arg=str(name), value=value)
-                | ast.Assign(targets=[ast.Name(id=name)], value=value)
-                | ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value)
-            ):
-                yield name, value
-            case ast.Dict():
-                pairs = zip(node.keys, node.values, strict=True)
-                yield from ((str(key.value), value) for key, value in pairs if isinstance(key, ast.Constant))
 
 
 def _parser_lines(tree: Path) -> list[str]:

@@ -12,7 +12,7 @@ from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 from agent.base.endpoint import Endpoint
 from agent.web.openapi import build_document, cached_document
 from agent.web.router import Route, RouteAccess
-from tests.releases.surface import error_codes
+from tests.releases.error_surface import find_error_codes
 from tests.support.documents import ROOT
 from tests.support.web.routes import ROUTES
 
@@ -106,7 +106,20 @@ def test_few_routes_have_an_optional_body() -> None:
 
 def test_every_error_code_is_listed() -> None:
     listed = DOCUMENT["components"]["schemas"]["Error"]["properties"]["code"]["examples"]
-    assert set(listed) == error_codes(ROOT), "edit ERROR_CODES"
+    found = find_error_codes(ROOT)
+    assert found.untraced == [], "pass these codes in a way that error_surface.py can follow"
+    assert set(listed) == found.words, "edit ERROR_CODES"
+
+
+@pytest.mark.parametrize("route", [route for route in ROUTES if route.method == "PATCH"], ids=name)
+def test_no_field_of_a_patch_has_a_default(route: Route) -> None:
+    """A generated client sends the defaults, and null resets a field."""
+    (content,) = DOCUMENT["paths"][route.path]["patch"]["requestBody"]["content"].values()
+    schema = content["schema"]
+    if "$ref" in schema:
+        schema = DOCUMENT["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+    assert schema["properties"]
+    assert [name for name, field in schema["properties"].items() if "default" in field] == []
 
 
 def test_the_document_is_built_once() -> None:
