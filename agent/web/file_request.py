@@ -105,7 +105,9 @@ class MultipartBody:
     Methods raise BadRequest, and InvalidValue for other parts or another order.
     """
 
-    def __init__(self, request: RequestContext) -> None:
+    def __init__(self, request: RequestContext, plain_upload: str) -> None:
+        """`plain_upload` advises how to send the files without a form. It continues a sentence."""
+        self._plain_upload = plain_upload
         http = request.http
         _check_is_plain(http.headers)
         if parse_digests(http.headers.items()):
@@ -122,7 +124,8 @@ class MultipartBody:
         """Return the first part. Also raises ContentTooLarge."""
         await invite_body(self._request.http)
         if (part := await self._next_part()) is None or part.name != FIELDS_PART:
-            raise InvalidValue(f"the first part is not {FIELDS_PART}. {_SEND_PARTS}")
+            # Ansible sorts the parts by name, so `content` comes first.
+            raise InvalidValue(f"the first part is not {FIELDS_PART}. {_SEND_PARTS}. Or {self._plain_upload}")
         raw, limit = bytearray(), self._request.max_body
         async with _receiving(self._request), asyncio.timeout(IDLE_TIMEOUT):
             while piece := await _read_piece(part):
@@ -137,7 +140,11 @@ class MultipartBody:
             if part.name not in left:
                 raise InvalidValue(f"each further part must be another of these files: {', '.join(names)}")
             if part.headers.get("Content-Transfer-Encoding", "binary").lower() not in ("binary", "8bit"):
-                raise BadRequest("the agent stores a part as it is. Send it without Content-Transfer-Encoding")
+                # Do not advise another encoding: in Ansible's only other one, the line ends of the file change.
+                raise BadRequest(
+                    f"the part {part.name} has a Content-Transfer-Encoding, which the agent does not decode. "
+                    f"Instead of a form, {self._plain_upload}"
+                )
             left.remove(part.name)
             length = part.headers.get("Content-Length", "")
             size = int(length) if re.fullmatch("[0-9]{1,18}", length) else None

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import io
 import json
+import re
 
 import pytest
 from aiohttp import FormData
@@ -103,6 +104,35 @@ async def test_a_broken_part_changes_nothing(head, rest, status):
     )
     assert (await ask(head, "PATCH", "/image/a/upload", data=body, headers=headers)).status == status
     await assert_unchanged(head)
+
+
+def ansible_form(field):
+    """Return a form as Ansible's `uri` sends it: the parts are sorted by name, and the file is in Base64."""
+    parts = {
+        "fields": 'Content-Type: text/plain\r\n\r\n{"name": "b"}',
+        field: f"Content-Transfer-Encoding: base64\r\n\r\n{base64.b64encode(NEW).decode()}",
+    }
+    start = "--b\r\nContent-Disposition: form-data; name="
+    body = "".join(f'{start}"{name}"\r\n{parts[name]}\r\n' for name in sorted(parts))
+    return {"data": f"{body}--b--\r\n", "headers": {"Content-Type": "multipart/form-data; boundary=b"}}
+
+
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "field"), [("image", "content"), ("bootconfig", "kernel"), ("bootconfig", "initramfs"), ("repo", "iso")]
+)
+async def test_the_refusal_of_ansibles_form_advises_requests_that_work(head, kind, field, exists):
+    if exists:
+        await ask(head, "POST", f"/{kind}s", json={"name": "b"})
+    request = ("PATCH", f"/{kind}/b/upload") if exists else ("POST", f"/{kind}s/upload")
+
+    reason = json.loads((await ask(head, *request, **ansible_form(field))).body)["reason"]
+
+    for path in re.findall(r"POST (/\w+)", reason):
+        assert (await ask(head, "POST", path, json={"name": "b"})).status == 201
+    (path,) = re.findall(rf"PUT (/\S+/{field})", reason)
+    await ask(head, "PUT", path.replace("NAME", "b"), data=NEW)
+    assert (await ask(head, "GET", f"/{kind}/b/{field}")).body == NEW
 
 
 async def test_a_digest_of_the_whole_body_is_not_silently_ignored(head):

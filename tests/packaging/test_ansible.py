@@ -1,7 +1,8 @@
-"""The playbook of docs/how-to/ansible.md, run by ansible-core against three booted heads."""
+"""The playbooks of docs/how-to/ansible.md, run by ansible-core against three booted heads."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
@@ -22,8 +23,9 @@ PAGE = (ROOT / "docs/how-to/ansible.md").read_text()
 TOKEN = re.compile(r"eyJ[\w-]+\.eyJ")
 
 
-def block(language):
-    return textwrap.dedent(re.search(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)[1])
+def block(language, after=""):
+    """Return the first block of code that follows a text."""
+    return textwrap.dedent(re.search(rf"{after}.*?```{language}\n(.*?)```", PAGE, re.DOTALL)[1])
 
 
 def write_ssh(path, heads):
@@ -33,8 +35,9 @@ def write_ssh(path, heads):
     path.chmod(0o755)
 
 
-def play(directory):
-    """Run the playbook. Return its exit status and its most verbose output."""
+def play(directory, playbook):
+    """Save and run a playbook. Return its exit status and its most verbose output."""
+    (directory / playbook).write_text(block("yaml", after=playbook))
     settings = {
         "HOME": directory / "ansible",
         "SSH_EXECUTABLE": directory / "ssh",
@@ -45,7 +48,7 @@ def play(directory):
         "VERBOSITY": "3",
     }
     environment = {**os.environ, "LC_ALL": "C.UTF-8", **{f"ANSIBLE_{key}": str(one) for key, one in settings.items()}}
-    program, *words = re.search("ansible-playbook .*", PAGE)[0].split()
+    program, *words = re.search(f"ansible-playbook .* {playbook}", PAGE)[0].split()
     argv = [ROOT / "build/ansible/bin" / program, *words]
     done = subprocess.run(
         argv, cwd=directory, env=environment, input="", capture_output=True, text=True, timeout=900, check=False
@@ -54,8 +57,8 @@ def play(directory):
     return done.returncode, done.stdout + done.stderr
 
 
-def count_changes(directory):
-    status, output = play(directory)
+def count_changes(directory, playbook="heads.yml"):
+    status, output = play(directory, playbook)
     assert status == 0, output[-6000:]
     return [int(count) for count in re.findall(r"(?m)^head\d +: ok=\d+ +changed=(\d+)", output)]
 
@@ -65,6 +68,17 @@ def describe(head):
     info = head.api("GET", "/head/peerurl").data
     tokens = json.loads(head.run("cw-headctl", "token", "ls", "--json").stdout)
     return info["run"], head.show(ETCD, "MainPID"), info["cluster"], tokens
+
+
+def check_upload(directory, head):
+    """The kernel arrives intact, only a new one is a change, and no request causes a warning."""
+    old = bytes(range(256)) * 20_000 + b"\r\n\n"
+    for kernel, changes in ((old, 2), (old, 0), (old[1:], 1)):
+        (directory / "vmlinuz").write_bytes(kernel)
+        assert count_changes(directory, "kernel.yml") == [changes]
+        (bootconfig,) = head.api("GET", "/bootconfig/compute").data.values()
+        assert bootconfig["kernel"]["chksum"] == f"sha256:{hashlib.sha256(kernel).hexdigest()}"
+    assert "/bootconfig" not in head.run("journalctl", "--priority=warning", "--output=export").stdout
 
 
 @pytest.fixture
@@ -82,7 +96,6 @@ def test_the_playbook_forms_a_cluster_and_a_second_run_changes_nothing(bare, thr
     platform(three[1])  # On this head, the package starts the agent. The others get a uid from `setup`.
     use_fips_host_key(three[2])
     (tmp_path / "inventory").write_text(block("ini"))
-    (tmp_path / "heads.yml").write_text(block("yaml"))
     (tmp_path / current.name).symlink_to(current)
     write_ssh(tmp_path / "ssh", three)
 
@@ -97,6 +110,7 @@ def test_the_playbook_forms_a_cluster_and_a_second_run_changes_nothing(bare, thr
     assert count_changes(tmp_path) == [0, 0, 0]
 
     assert [describe(head) for head in three] == before
+    check_upload(tmp_path, three[0])
     join = three[2].run("cw-headctl", "token", "--join").stdout.strip()
     assert json.loads(three[1].run("sh", "-c", f"{join} --json").stdout)["changed"] is False
     three[1].systemctl("disable", UNIT)

@@ -185,7 +185,7 @@ class _MultipartHandlers:
     async def _write(self, request: RequestContext, record: Record | None) -> Result:
         self.uploads.check_accepts(self.kind)
         records = self.objects[self.kind]
-        body = MultipartBody(request)
+        body = MultipartBody(request, self._advise_plain_upload(record))
         uid = None
         revision = None
         if record:
@@ -203,6 +203,13 @@ class _MultipartHandlers:
         meta = await self.reporter.describe(request, before, after, warnings)
         meta = {**(meta or {}), "changed": is_changed}
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)
+
+    def _advise_plain_upload(self, record: Record | None) -> str:
+        endpoints = ObjectEndpoints(self.kind)
+        key = record.uid if record else "NAME"
+        requests = " or ".join(f"PUT {endpoints.upload(field).at(key).path}" for field in self.fields)
+        upload = f"send each file as the whole body of {requests}"
+        return upload if record else f"create the object with POST {endpoints.create.path}, and {upload}"
 
 
 @Route(FIND_IN_STORE, RouteAccess.LOCAL, parameters=("filename",))
