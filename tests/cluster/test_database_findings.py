@@ -75,6 +75,24 @@ def test_two_members_need_a_third_head_unless_one_is_joining() -> None:
         assert finding.todo == "wait a minute: another head is joining"
 
 
+@pytest.mark.parametrize(
+    ("heads", "maintenance", "level"),
+    [
+        ("abc", "c", Level.OK),
+        ("abc", "ac", Level.OK),
+        ("abcd", "cd", Level.OK),
+        ("abc", "", Level.WARNING),
+        ("abc", "a", Level.WARNING),
+        ("abcd", "c", Level.WARNING),
+        ("ab", "ab", Level.WARNING),
+    ],
+)
+def test_two_voters_are_enough_while_all_other_heads_are_in_maintenance(heads, maintenance, level) -> None:
+    finding, *_ = check_members([member("a"), member("b")], list(heads), "a", maintenance=list(maintenance))
+    assert finding.level is level
+    assert ("the other heads are in maintenance" in finding.detail) == (level is Level.OK)
+
+
 @pytest.mark.parametrize("third", [(), (member("c", voter=False, well=False),), (member("c", voter=False),)])
 @pytest.mark.parametrize(("down", "advice"), [((), "cw-headctl doctor"), (("c",), "cw-headctl heads evict c")])
 def test_waiting_does_not_help_a_head_that_is_stuck_or_down(

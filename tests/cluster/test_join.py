@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import base64
+import errno
 import hashlib
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
+import aiohttp
 import pytest
 from msgspec import to_builtins
 from msgspec.structs import replace
@@ -244,6 +247,40 @@ async def test_the_joining_head_believes_only_the_verified_answer() -> None:
     agent.answer = PeerResponse(403, {"reason": "no", "code": "permission", "data": to_builtins(agent.shown)})
     with pytest.raises(Forbidden, match="the cluster refused: no"):
         await JoinClient(agent, StillClock()).fetch_cluster_info(invitation(_hash(CA.pem)))
+
+
+class UnreachableAgent:
+    """The first request to it fails."""
+
+    def __init__(self, cause: Exception | None) -> None:
+        self.cause = cause
+
+    async def probe(self, url: str) -> tuple[PeerResponse, datetime | None]:
+        raise Unavailable(f"{url} cannot be reached", code="unreachable") from self.cause
+
+
+@pytest.mark.parametrize("firewall", [". Open the ports", ""])
+@pytest.mark.parametrize(
+    ("cause", "may_be_blocked"),
+    [
+        (OSError(errno.ECONNREFUSED, "refused"), True),
+        (aiohttp.ClientConnectorError(Mock(), OSError(errno.EHOSTUNREACH, "rejected")), True),
+        (aiohttp.ConnectionTimeoutError(), True),
+        (aiohttp.ClientConnectorDNSError(Mock(), OSError()), False),
+        (TimeoutError(), False),
+        (None, False),
+    ],
+    ids=["refused", "rejected", "dropped", "unknown name", "slow", "no agent"],
+)
+async def test_a_failed_connection_advises_either_the_firewall_or_another_head(
+    cause: Exception | None, firewall: str, *, may_be_blocked: bool
+) -> None:
+    client = JoinClient(UnreachableAgent(cause), StillClock(), lambda _: firewall)
+    with pytest.raises(Unavailable) as refused:
+        await client.fetch_cluster_info(invitation(_hash(CA.pem)))
+    advice = firewall if may_be_blocked and firewall else ". To join through another head"
+    assert refused.value.reason.startswith(f"{URL} cannot be reached{advice}")
+    assert refused.value.code == "unreachable"
 
 
 async def test_the_joining_head_compares_the_clocks_first() -> None:

@@ -30,11 +30,15 @@ def advise(own, other, network=""):
         ("10.1.0.2", "192.0.2.1", "", {("4", "10.1.0.0/16"), ("4", "192.0.2.1/32")}),
         ("fd00::2", "[fd00::1]", "", {("6", "fd00::/64")}),
         ("127.0.0.1", "127.0.0.1", "", set()),
+        ("127.0.0.1", "10.1.0.1", "", set()),
+        ("10.1.0.2", "[::1]", "", set()),
         (None, "head1", "", set()),
     ],
 )
 def test_only_the_heads_get_access(own, other, network, sources):
-    assert set(re.findall(r"ipv(\d) source address=(\S+)", str(advise(own, other, network)))) == sources
+    advice = str(advise(own, other, network))
+    assert set(re.findall(r"ipv(\d) source address=(\S+)", advice)) == sources
+    assert bool(advice) == bool(sources)
 
 
 def test_the_rules_are_those_of_the_manual():

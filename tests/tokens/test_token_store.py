@@ -13,7 +13,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tokens.store import KEPT_RECORDS, TokenStore
 from agent.tokens.wire import TokenRecord
-from agent.web.token_claims import Claims
+from agent.web.token_claims import JOIN_PERMISSION, Claims
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, PEER
 from tests.support.fakes.interleaved_store import InterleavedStore
@@ -100,6 +100,26 @@ async def test_the_tokens_of_other_heads_stay_valid() -> None:
     await room.add("mine", 60)
     await room.tokens.revoke_issued_by(PEER)
     assert not (await room.tokens.all())["mine"].revoked
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_valid"),
+    [
+        ({}, True),
+        ({"issuer": PEER}, False),
+        ({"revoked": True}, False),
+        ({"permissions": [JOIN_PERMISSION]}, True),
+        ({"permissions": [JOIN_PERMISSION], "head": PEER}, False),
+        ({"permissions": [JOIN_PERMISSION, "HeadsRead"], "head": PEER}, True),
+    ],
+)
+async def test_only_usable_tokens_of_a_head_end_with_its_membership(
+    fields: dict[str, object], *, is_valid: bool
+) -> None:
+    room = Room()
+    await room.add("token", 60)
+    await room.store.update(Kind.TOKEN, "token", **fields)
+    assert ("token" in await room.tokens.list_valid([ME])) == is_valid
 
 
 async def test_the_revocations_of_one_commit_fit_the_default_limit_of_etcd() -> None:
