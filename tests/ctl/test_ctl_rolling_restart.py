@@ -305,7 +305,24 @@ def test_the_errors_of_a_service_that_becomes_ready_are_shown(cluster: Cluster) 
     cluster.overrides["POST /head/services"] = ok([acted(service("dns"), "restart", began="then")])
     cluster.overrides["GET /head/service/dns?errors_since=then"] = ok(details() | {"errors": ["bad address"]})
     done = cluster.run()
-    assert (done.returncode, done.stdout.count("dns: bad address")) == (ExitStatus.OK, 3)
+    assert (done.returncode, done.stderr.count("dns: bad address")) == (ExitStatus.OK, 3)
+    assert [row.split()[1] for row in done.stdout.splitlines()] == ["RESULT", "ready", "ready", "ready"]
+
+
+def test_the_errors_of_a_service_that_fails_are_left_to_its_journal(cluster: Cluster) -> None:
+    cluster.overrides["POST /head/services"] = ok([acted(service("dns"), "restart", began="then")])
+    cluster.overrides["GET /head/service/dns?errors_since=then"] = ok(details() | {"errors": ["bad address"]})
+    cluster.before[ONE] = ok(details(**FAILED_UNIT))
+    done = cluster.run()
+    assert (done.returncode, "bad address" in done.stdout + done.stderr) == (ExitStatus.FAILED, False)
+
+
+def test_the_errors_of_a_service_that_was_not_restarted_are_not_shown(cluster: Cluster) -> None:
+    skipped = acted(service("part"), "restart", "skipped", began="then") | {"left_out": True}
+    cluster.overrides["POST /head/services"] = ok([acted(service("dns"), "restart"), skipped])
+    cluster.overrides["GET /head/service/part?errors_since=then"] = ok(details() | {"errors": ["bad address"]})
+    done = cluster.run()
+    assert (done.returncode, "bad address" in done.stdout + done.stderr) == (ExitStatus.OK, False)
 
 
 @pytest.mark.parametrize("lacks_cause", [False, True])

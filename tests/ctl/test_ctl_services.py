@@ -18,7 +18,17 @@ from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service
 from agent.systemd.units import Unit
 from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2, service_of_0_2
-from tests.support.ctl.running import FAILED_UNIT, STOPPED_UNIT, TWO, acted, ctl, service, service_details
+from tests.support.ctl.running import (
+    FAILED_UNIT,
+    STOPPED_UNIT,
+    THREE_HEADS,
+    TWO,
+    acted,
+    ctl,
+    heads_answer,
+    service,
+    service_details,
+)
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import on_screen
 
@@ -208,3 +218,30 @@ def test_a_reload_warns_if_the_agent_offers_its_errors_and_cannot_read_them(tmp_
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "services", "reload", "dns", "--settle", "0")
     assert (done.returncode, "not known whether dns" in done.stderr) == (ExitStatus.OK, bool(began))
+
+
+def logging_errors(action: str) -> Answers:
+    return {
+        "GET /heads": heads_answer(THREE_HEADS),
+        "GET /head/services": ok([service("dns")]),
+        "POST /head/services": ok([acted(service("dns"), action, began="then")]),
+        "GET /head/service/dns?errors_since=then": ok(service_details(service("dns")) | {"errors": ["bad address"]}),
+    }
+
+
+@pytest.mark.parametrize("action", ["start", "restart", "reload"])
+@pytest.mark.parametrize(("where", "heads"), [([], 1), (["--head", TWO], 1), (["--all-heads", "--yes"], 3)])
+def test_logged_errors_go_to_standard_error_in_a_pipe(
+    tmp_path: Path, action: str, where: list[str], heads: int
+) -> None:
+    with scripted(tmp_path, logging_errors(action)) as agent:
+        done = ctl(agent.socket, *where, "services", action, "dns", "--settle", "0")
+    assert (done.returncode, len(done.stdout.splitlines())) == (ExitStatus.OK, 1 + heads)
+    assert len({line for line in done.stderr.splitlines() if line.endswith("dns: bad address")}) == heads
+
+
+@pytest.mark.parametrize(("where", "heads"), [([], 1), (["--all-heads", "--yes"], 3)])
+def test_a_terminal_shows_logged_errors_below_the_table(tmp_path: Path, where: list[str], heads: int) -> None:
+    with scripted(tmp_path, logging_errors("reload")) as agent:
+        lines = on_screen(agent.socket, *where, "services", "reload", "dns", "--settle", "0")
+    assert (lines[-1], lines.count("dns: bad address")) == ("dns: bad address", heads)

@@ -229,10 +229,11 @@ def test_a_rejected_reload_is_done_and_shows_only_its_own_errors(units: UnitFile
     name = units.run("clusterware-rejects", "ExecStart=/bin/sh /run/rejects\nExecReload=/bin/kill -HUP $MAINPID")
     wait_for(lambda: "ready" in units.head.journal(name), "its signal handler")
     units.head.write("/run/verdict", "level=error msg=typo")
-    assert f"{name}: level=error msg=typo" in units.head.run("cw-headctl", "services", "reload", name).stdout
+    assert f"{name}: level=error msg=typo" in units.head.run("cw-headctl", "services", "reload", name).stderr
     assert json.loads(ctl(units, "--json", "services", "reload", name))[0]["errors"] == {name: ["level=error msg=typo"]}
     units.head.write("/run/verdict", "level=info msg=loaded")
-    assert "error" not in ctl(units, "services", "reload", name)
+    reloaded = units.head.run("cw-headctl", "services", "reload", name)
+    assert "error" not in reloaded.stdout + reloaded.stderr
     assert units.head.api("GET", f"/head/service/{name}?errors_since=soon").status == 422
 
 

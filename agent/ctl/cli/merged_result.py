@@ -10,7 +10,7 @@ from itertools import dropwhile
 from typing import NamedTuple
 
 from agent.base.advice import Message, head
-from agent.ctl.display.blocks import Block, Column, Line, Table, in_pipe, on_screen
+from agent.ctl.display.blocks import Block, Column, Diagnostic, Line, Table, in_pipe, on_screen, select_diagnostics
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
 from agent.ctl.display.json_output import describe_failure
 from agent.ctl.display.result import AnyResult, Result
@@ -65,6 +65,7 @@ def _render_for_pipe(merged: MergedResults) -> Iterator[Block]:
     yield _merge_tables(by_label)
     for label, blocks in by_label:
         yield from (Message("{}: {}", label, line) for line in in_pipe(_select_lines(blocks)) if line)
+        yield from (Diagnostic(Message("{}: {}", label, line)) for line in in_pipe(select_diagnostics(blocks)))
     yield from merged.notes
 
 

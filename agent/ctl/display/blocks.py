@@ -56,7 +56,14 @@ class Variant:
         object.__setattr__(self, "on_screen", on_screen)
 
 
-Line = str | Message | Command | Verbatim | Labelled | Variant
+@dataclass(frozen=True)
+class Diagnostic:
+    """A line that goes to standard error if the output is a pipe, where a script would take it for a row."""
+
+    line: Line
+
+
+Line = str | Message | Command | Verbatim | Labelled | Variant | Diagnostic
 """A terminal wraps a string, and reads nothing into it."""
 
 
@@ -92,8 +99,13 @@ def in_pipe(lines: Iterable[Line]) -> Iterator[Message]:
             yield Message.of(line.label, line.text)
         elif isinstance(line, Verbatim):
             yield Message.of(line.text)
-        else:
+        elif not isinstance(line, Diagnostic):
             yield Message.of(line)
+
+
+def select_diagnostics(blocks: Iterable[Block]) -> list[Line]:
+    """Return the lines that standard error gets if the output is a pipe."""
+    return [block.line for block in blocks if isinstance(block, Diagnostic)]
 
 
 def on_screen(lines: Iterable[Line]) -> Iterator[Line]:
@@ -101,6 +113,8 @@ def on_screen(lines: Iterable[Line]) -> Iterator[Line]:
     for line in lines:
         if isinstance(line, Variant):
             yield from on_screen(line.on_screen)
+        elif isinstance(line, Diagnostic):
+            yield from on_screen([line.line])
         else:
             yield line
 
@@ -118,6 +132,8 @@ def map_messages(block: T, change: Callable[[Message], Message]) -> T:
             changed = Labelled(label, map_messages(text, change))
         case Variant():
             changed = Variant(map_messages(block.in_pipe, change), *map_messages(block.on_screen, change))
+        case Diagnostic(line):
+            changed = Diagnostic(map_messages(line, change))
         case Table():
             changed = replace(block, rows=map_messages(block.rows, change), narrow=map_messages(block.narrow, change))
         case list() | tuple():

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TextIO
 
 from agent.base.advice import CTL, Message, Text
-from agent.ctl.display.blocks import Line
+from agent.ctl.display.blocks import Line, select_diagnostics
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.pipe import format_for_pipe
 from agent.ctl.display.result import AnyResult, notice
@@ -24,12 +24,22 @@ _name_head: Callable[[str], str] = str
 
 
 def print_result(result: AnyResult, *, as_json: bool) -> None:
-    """Print the result of a command to standard output."""
+    """Print the result of a command to standard output. For a pipe, its diagnostics go to standard error."""
     if as_json:
         print(json.dumps(result.json, indent=2))
         return
-    for line in format_result(result, sys.stdout):
+    diagnostics: list[Line] = []
+    if terminal := open_terminal(sys.stdout):
+        lines = terminal.render(result.for_terminal())
+    else:
+        blocks = result.for_pipe()
+        lines = format_for_pipe(blocks)
+        diagnostics = select_diagnostics(blocks)
+    for line in lines:
         print(line)
+    if diagnostics:
+        sys.stdout.flush()  # Both streams may go to one file.
+        eprint_result(notice(*diagnostics))
 
 
 def format_result(result: AnyResult, stream: TextIO) -> list[str]:

@@ -17,7 +17,19 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from agent.base.advice import CTL, Command, Message, Part, trim
-from agent.ctl.display.blocks import Block, Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, title
+from agent.ctl.display.blocks import (
+    Block,
+    Column,
+    Diagnostic,
+    Extra,
+    Labelled,
+    Line,
+    Prose,
+    Table,
+    Variant,
+    Verbatim,
+    title,
+)
 from agent.ctl.display.column_widths import GAP, fit_columns, measure_table
 from agent.ctl.display.formats import format_age, sanitize
 
@@ -62,6 +74,8 @@ class Terminal:
         for block in blocks:
             if isinstance(block, Variant):
                 yield from self._blocks(block.on_screen)
+            elif isinstance(block, Diagnostic):
+                yield from self._blocks([block.line])
             elif isinstance(block, Table):
                 yield from self._table(block)
             elif isinstance(block, Verbatim):

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from agent.base.advice import Message, ctl, operands
 from agent.ctl.commands.services.results import ActionReport
-from agent.ctl.display.blocks import Block, Extra, Prose, Table, Verbatim
+from agent.ctl.display.blocks import Block, Diagnostic, Extra, Prose, Table, Verbatim
 from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.wire import ActionResult, ServiceResult
 
@@ -41,8 +41,8 @@ def logged_errors(errors: Mapping[str, Sequence[str]], action: str, where: str =
     """Render the errors of services that have not ended. `where` follows each name."""
     for name, lines in errors.items():
         consequence = ", and may not use its new configuration" if action == "reload" else ""
-        yield f"{name}{where} has logged errors{consequence}:"
-        yield from (Verbatim(f"{name}: {line}") for line in lines)
+        yield Diagnostic(f"{name}{where} has logged errors{consequence}:")
+        yield from (Diagnostic(Verbatim(f"{name}: {line}")) for line in lines)
 
 
 def _select_journals(report: ActionReport) -> list[str]:
