@@ -291,3 +291,11 @@ def test_the_errors_of_a_daemon_that_runs_on(source, text, is_error):
     entries = run(STARTED, "1000 3 syslog of the run before", invocation="0")
     entries += run(STARTED, "999 3 syslog before the action", f"1000 {source} {text}")
     assert select_errors(entries, since=1) == ((text,) if is_error else ())
+
+
+@pytest.mark.parametrize(("last_words", "lacks_cause"), [("reading the leases", True), ("fatal: disk full", False)])
+@pytest.mark.parametrize("complaint", ["Can't open PID file", "Killing process 7"])
+def test_a_start_that_was_never_ready_has_its_cause_in_an_error_or_in_the_pid_file(last_words, lacks_cause, complaint):
+    entries = run(*printed(last_words), f"0 6 systemd {complaint}")
+    excerpt = select_excerpt(replace(EXITED, result="protocol"), entries)
+    assert excerpt.lacks_cause == (lacks_cause and "PID file" not in complaint)
