@@ -100,6 +100,7 @@ build/lib/installed: packaging/locks/agent.lock packaging/scripts/fetch-librarie
 
 # Only the tests of a release need Cockpit, a browser, and what a node boots with.
 test-release test-against-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
+test-release test-against-release: build/units/postfix build/units/postgresql-common
 .venv/release: packaging/locks/release.lock | .venv/installed release-packages
 	@$(pip_install) --requirement packaging/locks/release.lock
 	@touch $@
@@ -123,6 +124,10 @@ build/etcdctl-3.5: | packages
 build/nfs: | packages
 	$(say) 'Fetching the programs of NFS, for a store on it'
 	@tests/setup/fetch-nfs $@
+
+build/units/%: | packages
+	$(say) 'Fetching the unit files of $* from Debian 12, for tests of groups'
+	@tests/setup/fetch-package $@ bookworm $* /lib/systemd/system $(or_leave_out)
 
 build/sqlite-3.34: | packages
 	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'

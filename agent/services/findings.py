@@ -19,7 +19,7 @@ from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.no_cause import advise_log_file
 from agent.services.state.advice import RELOAD_AGENT, advise_reading, agent_verb, next_command
 from agent.services.state.assessment import Assessment
-from agent.services.state.problems import HEALTH_CHECK_FAILED, Problem
+from agent.services.state.problems import HEALTH_CHECK_FAILED, SERVICES_CHECK, Problem
 from agent.services.state.unit_status import is_up
 from agent.services.supervisor import Supervisor
 from agent.systemd.units import Unit
@@ -40,7 +40,7 @@ def to_finding(name: str, problem: Problem) -> Finding:
     """Return the finding for a problem of a service."""
     command = next_command(problem.advice)
     verb = agent_verb(command) if command else None
-    check = _HEALTH_CHECKS if problem.cause == HEALTH_CHECK_FAILED else "services"
+    check = _HEALTH_CHECKS if problem.cause == HEALTH_CHECK_FAILED else SERVICES_CHECK
     finding = Finding(
         check,
         problem.level,
@@ -88,7 +88,7 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     journals = await supervisor.last_lines.of_last_runs(failed)
     found = [
         add_excerpt(finding, journals.get(full_name(finding.subject), Excerpt()))
-        for finding in _findings_of("services", states)
+        for finding in _findings_of(SERVICES_CHECK, states)
     ]
     found += [to_finding(name, problem) for name, problem in trigger_problems.items()]
     if not found:

@@ -74,6 +74,8 @@ _SIGNALLED_PROPERTIES = {
 }
 """Interface -> the properties that are read from its PropertiesChanged signals."""
 
+_STATE_PROPERTIES = ("ActiveState", "SubState", "Job")
+
 _FIELDS_OF_LOADED = ("condition_met", "refuses_start", "refuses_stop", "is_init_script", "is_wanted")
 
 UnitFields = Mapping[str, Any]
@@ -159,6 +161,17 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
         if fields["active_state"] in (*ACTIVE_STATES, "activating"):
             fields["stop_requested"] = False
     return (unit_name(path), fields) if fields else None
+
+
+def parse_service_state(path: str, arguments: Any) -> tuple[str, UnitFields] | None:
+    """The service of a PropertiesChanged signal, with only its state and its job. None for another type of unit."""
+    if not path.endswith("_2eservice"):
+        return None
+    values = unpack_values(arguments.get_child_value(1), _STATE_PROPERTIES)
+    if len(values) < len(_STATE_PROPERTIES):
+        return None
+    state = {"active_state": values["ActiveState"], "sub_state": values["SubState"], "job_id": values["Job"][0]}
+    return unit_name(path), state
 
 
 def parse_job_new(_path: str, arguments: Any) -> tuple[int, str]:

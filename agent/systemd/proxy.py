@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import structlog
@@ -28,6 +29,8 @@ log = structlog.get_logger()
 
 CALL_TIMEOUT = 10.0
 """Seconds. A daemon-reload can keep systemd busy for some of them."""
+REQUIREMENTS = ("Requires", "Requisite", "BindsTo")
+"""The properties with the units that a unit requires."""
 _TIMEDATE = "org.freedesktop.timedate1"
 _LOAD_FAULTS = ["not-found", "masked", "bad-setting", "error"]
 _STARTED_AT_BOOT = {*ENABLED_STATES, "generated"}
@@ -116,7 +119,7 @@ class SystemdProxy:
                 for name, row in unloaded.items()
             ),
         )
-        unloadable = await self._find_unloadable_requirements()
+        unloadable = await self._find_unloadable_requirements(list(loaded))
         by_name = {
             unit.name: replace(
                 unit, aliases=frozenset(aliases.get(unit.name, ())), unloadable=unloadable.get(unit.name)
@@ -125,25 +128,44 @@ class SystemdProxy:
         }
         return UnitListing(by_name, installed)
 
-    async def _find_unloadable_requirements(self) -> dict[str, Unit]:
-        """Map each unit that requires one that systemd cannot load to that one."""
+    async def _find_unloadable_requirements(self, names: Sequence[str]) -> dict[str, Unit]:
+        """Map each of the units that requires one that systemd cannot load to that one."""
+        requirements = await asyncio.gather(*(self.related(name, *REQUIREMENTS) for name in names))
+        unloadable = {}
+        for name, unit in (await self.read_states(chain.from_iterable(requirements))).items():
+            if unit.load_state in _LOAD_FAULTS:
+                unloadable[name] = Unit(name, load_state=unit.load_state, file_state=await self.file_state(name))
+        return {
+            name: unloadable[other]
+            for name, required in zip(names, requirements, strict=True)
+            for other in sorted(required & unloadable.keys())
+        }
 
-        async def find_dependents(row: Any) -> dict[str, Unit]:
-            name, _description, load_state, _active_state, _sub_state, _following, path, *_ = row
-            lists = await asyncio.gather(
-                *(self.get(path, UNIT_INTERFACE, relation) for relation in ("RequiredBy", "RequisiteOf", "BoundBy"))
-            )
-            file_state = await self.file_state(name) if any(lists) else ""
-            required = Unit(name, load_state=load_state, file_state=file_state)
-            return {dependent: required for dependents in lists for dependent in dependents}
+    async def related(self, unit: str, *relations: str) -> frozenset[str]:
+        """The units in properties such as `Wants`. This loads the unit."""
+        lists = await asyncio.gather(*(self.get_list(unit, relation) for relation in relations))
+        return frozenset(chain.from_iterable(lists))
 
-        rows = await self._call_for_list("ListUnitsByPatterns", "(asas)", _LOAD_FAULTS, [])
-        found = await asyncio.gather(*map(find_dependents, sorted(rows)))
-        return {dependent: required for one in found for dependent, required in one.items()}
+    async def get_list(self, unit: str, name: str) -> list[Any]:
+        """Read a property that is a list. Empty if the unit is gone. This loads the unit."""
+        try:
+            return list(await self.get(dbus_interface.unit_path(unit), UNIT_INTERFACE, name))
+        except BusError as err:
+            if err.name in (CLOSED, NO_REPLY):
+                raise
+            return []
+
+    async def read_states(self, names: Iterable[str]) -> dict[str, Unit]:
+        """Read only the states and jobs of those units that are loaded, with one call."""
+        rows = await self.list_loaded(names)
+        return {
+            name: Unit(name, description, load_state, active_state, sub_state, job_id=job_id)
+            for name, description, load_state, active_state, sub_state, _following, _path, job_id, *_ in rows
+        }
 
     async def read_loaded(self, names: Iterable[str], files: Mapping[str, str]) -> dict[str, Unit]:
         """Read those of the units that are loaded. This loads no unit: it would cause another UnitNew signal."""
-        rows = await self._list_loaded(names)
+        rows = await self.list_loaded(names)
         units = await asyncio.gather(*(self._read_unit(row, files, with_fields=row[3] != "inactive") for row in rows))
         return {unit.name: unit for unit in units}
 
@@ -170,11 +192,11 @@ class SystemdProxy:
 
     async def active_states(self, units: Iterable[str]) -> dict[str, str]:
         """The active states of those units that are loaded."""
-        return {row[0]: row[3] for row in await self._list_loaded(units)}
+        return {row[0]: row[3] for row in await self.list_loaded(units)}
 
     async def find_busy(self, units: Iterable[str]) -> list[str]:
         """Those of the units that have a job."""
-        return [row[0] for row in await self._list_loaded(units) if row[7]]
+        return [row[0] for row in await self.list_loaded(units) if row[7]]
 
     async def system_state(self) -> str:
         """The state of the system, such as `running` or `degraded`."""
@@ -233,7 +255,8 @@ class SystemdProxy:
         (answer,) = await self.call_manager(method, signature, *arguments)
         return list(answer)
 
-    async def _list_loaded(self, names: Iterable[str]) -> list[Any]:
+    async def list_loaded(self, names: Iterable[str]) -> list[Any]:
+        """The rows of ListUnits for those of the units that are loaded."""
         wanted = set(names)
         if not wanted:
             return []

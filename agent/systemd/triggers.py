@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from typing import Any
 
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError
@@ -20,13 +20,16 @@ def is_trigger(unit: str) -> bool:
 
 
 async def read_triggers(
-    systemd: SystemdProxy, services: Container[str], selection: Container[str]
+    systemd: SystemdProxy, services: Container[str], selection: Container[str], names: Iterable[str] | None = None
 ) -> tuple[Trigger, ...]:
     """Read the loaded triggers that start one of `services`, or that are named like a service of the selection.
 
-    systemd keeps a trigger loaded while it is enabled or has failed. Raises BusError.
+    `names` limits the search. systemd keeps a trigger loaded while it is enabled or has failed. Raises BusError.
     """
-    (rows,) = await systemd.call_manager("ListUnitsByPatterns", "(asas)", [], [f"*{end}" for end in _SUFFIXES])
+    if names is None:
+        (rows,) = await systemd.call_manager("ListUnitsByPatterns", "(asas)", [], [f"*{end}" for end in _SUFFIXES])
+    else:
+        rows = await systemd.list_loaded(names)
     found = await asyncio.gather(*(_read_trigger(systemd, row, services, selection) for row in rows))
     return tuple(sorted(filter(None, found), key=lambda trigger: trigger.name))
 

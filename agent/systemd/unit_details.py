@@ -11,7 +11,7 @@ from typing import Any
 
 from agent.base.disks import Disks
 from agent.systemd.dbus_interface import CLD_EXITED, format_exit
-from agent.systemd.proxy import SystemdProxy
+from agent.systemd.proxy import REQUIREMENTS, SystemdProxy
 from agent.systemd.units import ACTIVE_STATES, CLEAN_EXIT, Enablement, UnitDetails
 
 Properties = Mapping[str, Any]
@@ -32,12 +32,11 @@ _DROP_IN_DIRECTORIES = ("/usr/lib/systemd/system", "/run/systemd/system", "/etc/
 _ACTIVE = (*ACTIVE_STATES, "activating")
 _NOT_UP_YET = ("failed", "activating", "deactivating")
 """States of a requirement that prevent a start. systemd starts an inactive requirement."""
-_REQUIREMENTS = ("Requires", "Requisite", "BindsTo")
 _START_DEPENDENCIES = ("Requires", "BindsTo", "Wants")
 _STOP_DEPENDENTS = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf")
 _CONFLICTS = ("Conflicts", "ConflictedBy")
 _PROPAGATIONS = ("PropagatesStopTo", "PropagatesReloadTo")
-_RELATIONS = {*_REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, *_PROPAGATIONS, "TriggeredBy"}
+_RELATIONS = {*REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, *_PROPAGATIONS, "TriggeredBy"}
 _START_COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
 _STOP_COMMANDS = ("ExecStop", "ExecStopPost")
 _CLEAN_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
@@ -71,7 +70,7 @@ _PROPERTIES = (
 async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     """Read the details of a unit. Raises BusError."""
     found, states = await _read_unit(systemd, unit)
-    requires = related_units(found, *_REQUIREMENTS)
+    requires = related_units(found, *REQUIREMENTS)
     starts, conflicts = await _start_effects(systemd, unit, found, states)
 
     def active(*relations: str) -> tuple[str, ...]:

@@ -1,78 +1,96 @@
-"""Reads the faults that the signals of a service do not carry: its failed parts, and its unmet conditions."""
+"""Keeps the faults that the signals of a service do not carry: its failed parts, and its unmet conditions."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Mapping
+from dataclasses import replace
 
-from agent.systemd.bus import CLOSED, NO_REPLY, BusError
-from agent.systemd.dbus_interface import UNIT_INTERFACE, UnitFields, unit_path
+from agent.systemd.dbus_interface import UnitFields
+from agent.systemd.groups import Group, read_groups
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.unit_details import MAX_UNITS, failed_conditions
+from agent.systemd.unit_details import failed_conditions
 from agent.systemd.units import Unit
 
 
-@dataclass(frozen=True, slots=True)
 class UnitFaults:
-    """The values of two fields of Unit, by the name of the unit."""
+    """The source of the fields of Unit that describe its parts and its conditions."""
 
-    failed_parts: Mapping[str, tuple[Unit, ...]] = field(default_factory=dict)
-    unmet_conditions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    def __init__(self) -> None:
+        self.groups: dict[str, Group] = {}
+        self._parts: dict[str, Unit] = {}
+        """The loaded parts of all groups. Only a failed one has more fields than its state."""
+        self._unmet_conditions: dict[str, tuple[str, ...]] = {}
+        self._states_during_read: dict[str, UnitFields] | None = None
+        """The states that were signalled during the current read. They are newer than its result."""
 
     def fields_of(self, name: str) -> UnitFields:
         """Return the fields of one unit."""
+        failed = self._find_failed_parts(name)
         return {
-            "failed_parts": self.failed_parts.get(name, ()),
-            "unmet_conditions": self.unmet_conditions.get(name, ()),
+            "failed_parts": failed,
+            "required_parts": frozenset(part.name for part in failed if part.name in self.groups[name].required),
+            "has_running_part": bool(failed) and self._has_running_part(name),
+            "unmet_conditions": self._unmet_conditions.get(name, ()),
         }
 
-    def has_part(self, name: str) -> bool:
-        """Return whether a unit is among the failed parts."""
-        return any(part.name == name for parts in self.failed_parts.values() for part in parts)
-
-
-async def read_faults(systemd: SystemdProxy, units: Mapping[str, Unit]) -> UnitFaults:
-    """Read the faults of the units that the agent follows. Raises BusError."""
-    skipped = [name for name, unit in units.items() if not unit.condition_met]
-    conditions = await _read_lists(systemd, skipped, "Conditions")
-    unmet = {name: failed_conditions(found) for name, found in conditions.items()}
-    return UnitFaults(await _read_failed_parts(systemd, units), unmet)
-
-
-async def _read_failed_parts(systemd: SystemdProxy, followed: Container[str]) -> dict[str, tuple[Unit, ...]]:
-    (rows,) = await systemd.call_manager("ListUnitsByPatterns", "(asas)", ["failed"], ["*.service"])
-    groups = await _read_lists(systemd, [row[0] for row in rows if row[0] not in followed], "PartOf")
-    parts = await systemd.read_loaded(groups, {})
-    found: dict[str, tuple[Unit, ...]] = {}
-    for name, part in sorted(parts.items()):
-        if part.active_state == "failed":  # It may have started since the listing.
-            for group in await _add_outer_groups(systemd, set(groups[name]), followed):
-                found[group] = (*found.get(group, ()), part)
-    return found
-
-
-async def _add_outer_groups(systemd: SystemdProxy, groups: set[str], followed: Container[str]) -> set[str]:
-    """Follow PartOf= through nested groups, up to the first ones that the agent follows."""
-    new = groups
-    while new and len(groups) < MAX_UNITS:
-        outer = await _read_lists(systemd, [name for name in new if name not in followed], "PartOf")
-        new = {name for names in outer.values() for name in names} - groups
-        groups = groups | new
-    return groups
-
-
-async def _read_lists(systemd: SystemdProxy, units: list[str], name: str) -> dict[str, Any]:
-    """Read a property of several units. Omit the units for which it is empty."""
-
-    async def read(unit: str) -> Any:
+    async def read(self, systemd: SystemdProxy, units: Mapping[str, Unit]) -> None:
+        """Read the faults of the units that the agent follows. Raises BusError."""
+        signalled: dict[str, UnitFields] = {}
+        self._states_during_read = signalled
         try:
-            return await systemd.get(unit_path(unit), UNIT_INTERFACE, name)
-        except BusError as err:
-            if err.name in (CLOSED, NO_REPLY):
-                raise
-            return ()  # The unit is gone.
+            unmet_conditions = await _read_unmet_conditions(systemd, units)
+            # To ask an unloaded unit for its parts would load it. It has none, or they would keep it loaded.
+            loaded = await systemd.active_states(name for name, unit in units.items() if unit.is_group)
+            groups = await read_groups(systemd, loaded, units)
+            parts = await systemd.read_states(name for group in groups.values() for name in group.parts)
+            parts |= await systemd.read_loaded([name for name in parts if parts[name].active_state == "failed"], {})
+        finally:
+            self._states_during_read = None
+        self.groups = groups
+        self._parts = parts
+        self._unmet_conditions = unmet_conditions
+        for name, state in signalled.items():
+            self.apply_state(name, state)
 
-    values = await asyncio.gather(*map(read, units))
-    return {unit: value for unit, value in zip(units, values, strict=True) if value}
+    def apply_state(self, name: str, state: UnitFields) -> bool:
+        """Apply the signalled state of any service, and return whether it was that of a part.
+
+        This keeps a group and its parts in step during a start. A failure needs a read instead, for its result.
+        """
+        if self._states_during_read is not None:
+            self._states_during_read[name] = state
+        if name not in self._parts or state["active_state"] == "failed":
+            return False
+        self._parts[name] = replace(self._parts[name], **state)
+        return True
+
+    def needs_read(self, name: str, state: UnitFields) -> bool:
+        """Return whether a signalled state may change a fault. systemd does not signal that a group has a new part."""
+        if state["active_state"] == "failed":
+            return True
+        if state["sub_state"] != "running" or name in self._parts:
+            return False
+        return any(self._find_failed_parts(group) and not self._has_running_part(group) for group in self.groups)
+
+    def _find_failed_parts(self, name: str) -> tuple[Unit, ...]:
+        if name not in self.groups:
+            return ()
+        parts = (self._parts[part] for part in sorted(self.groups[name].unsupervised) if part in self._parts)
+        return tuple(part for part in parts if part.active_state == "failed")
+
+    def _has_running_part(self, name: str) -> bool:
+        return any(_is_running(self._parts[part]) for part in self.groups[name].parts if part in self._parts)
+
+
+def _is_running(part: Unit) -> bool:
+    """Return whether a part has a daemon. One with a job counts too, so that its restart is no outage of the group."""
+    if part.sub_state == "exited" or part.active_state == "failed":
+        return False
+    return part.is_active or part.job_id != 0
+
+
+async def _read_unmet_conditions(systemd: SystemdProxy, units: Mapping[str, Unit]) -> dict[str, tuple[str, ...]]:
+    skipped = [name for name, unit in units.items() if not unit.condition_met]
+    conditions = await asyncio.gather(*(systemd.get_list(name, "Conditions") for name in skipped))
+    return dict(zip(skipped, map(failed_conditions, conditions), strict=True))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -15,7 +15,7 @@ import structlog
 from agent.base.advice import Message
 from agent.base.distribution import local_bindings_command
 from agent.base.versions import describe_unsupported
-from agent.systemd.bus import IMPORT_ERROR, NO_REPLY, BusConnection, BusError, GLibThread, unpack_values
+from agent.systemd.bus import IMPORT_ERROR, NO_REPLY, BusConnection, BusError, GLibThread
 from agent.systemd.dbus_interface import (
     DBUS_NAME,
     MANAGER_INTERFACE,
@@ -30,13 +30,14 @@ from agent.systemd.dbus_interface import (
     keep_known_fields,
     parse_job_new,
     parse_properties_changed,
+    parse_service_state,
     unit_name,
 )
 from agent.systemd.jobs import JobOrder, JobResults
 from agent.systemd.liveness import MAX_SILENCE, Liveness
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.triggers import is_trigger, read_triggers
-from agent.systemd.unit_faults import UnitFaults, read_faults
+from agent.systemd.unit_faults import UnitFaults
 from agent.systemd.units import (
     JobEnded,
     SystemdDisconnected,
@@ -92,7 +93,7 @@ class UnitTracker:
         self._failed_requirements: set[str] = set()
         """Units whose start has failed for a requirement during a read. They may be new, so the event follows it."""
         self._triggers: tuple[Trigger, ...] = ()
-        self._triggers_due = False
+        self._changed_triggers: set[str] = set()
         self._faults = UnitFaults()
         self._faults_due = False
         self._reloading = False
@@ -172,7 +173,7 @@ class UnitTracker:
                 await self._read_all_units(systemd)
             elif self._newly_loaded:
                 await self._read_newly_loaded(systemd)
-            elif self._triggers_due:
+            elif self._changed_triggers:
                 await self._read_changed_triggers(systemd)
             elif self._faults_due:
                 await self._read_changed_faults(systemd)
@@ -203,26 +204,30 @@ class UnitTracker:
 
     @property
     def _is_read_due(self) -> bool:
-        return self._full_read_due or bool(self._newly_loaded) or self._triggers_due or self._faults_due
+        return self._full_read_due or bool(self._newly_loaded or self._changed_triggers) or self._faults_due
 
     async def _read_changed_faults(self, systemd: SystemdProxy) -> None:
         self._faults_due = False
-        before = self._faults
-        self._faults = await read_faults(systemd, self.units)
-        if self._faults != before:
-            for name in list(self.units):
-                self.apply_change(name, self._faults.fields_of(name))
+        await self._faults.read(systemd, dict(self.units))
+        self._apply_faults(self.units)
+
+    def _apply_faults(self, names: Iterable[str]) -> None:
+        for name in list(names):
+            self.apply_change(name, self._faults.fields_of(name))
 
     async def _read_changed_triggers(self, systemd: SystemdProxy) -> None:
-        self._triggers_due = False
-        if (triggers := await read_triggers(systemd, self.units, self.selection)) != self._triggers:
+        names = self._changed_triggers | {trigger.name for trigger in self._triggers}
+        self._changed_triggers.clear()
+        if (triggers := await read_triggers(systemd, self.units, self.selection, names)) != self._triggers:
             self._triggers = triggers
             self._on_event(TriggersChanged(triggers))
 
     async def _read_all_units(self, systemd: SystemdProxy) -> None:
         if self._reloading:
             await systemd.version()  # It answers after the reload, whose end would otherwise cause a second read.
-        self._full_read_due, self._triggers_due, self._changes_during_read = False, False, []
+        self._full_read_due = False
+        self._changes_during_read = []
+        self._changed_triggers.clear()
         self._newly_loaded.clear()
         self._faults_due = False
         try:
@@ -233,7 +238,7 @@ class UnitTracker:
                 systemd.boot_time(), systemd.list_units(self.selection), self._check_version(systemd)
             )
             self._triggers = await read_triggers(systemd, listing.units, self.selection)
-            self._faults = await read_faults(systemd, listing.units)
+            await self._faults.read(systemd, listing.units)
         finally:
             meanwhile, self._changes_during_read = self._changes_during_read, None
         self._file_states = listing.file_states
@@ -311,18 +316,12 @@ class UnitTracker:
         def decode_trigger(path: str, _arguments: Any) -> str | None:
             return name if is_trigger(name := unit_name(path)) else None
 
-        def decode_other_service(path: str, arguments: Any) -> tuple[str, bool] | None:
-            name = unit_name(path)
-            if is_followed(name) or not name.endswith(".service"):
-                return None
-            values = unpack_values(arguments.get_child_value(1), ("ActiveState",))
-            return name, values.get("ActiveState") == "failed"
-
         def decode_first(_path: str, arguments: Any) -> Any:
             return arguments.unpack()[0]
 
-        def decode_unit(path: str, arguments: Any) -> str | None:
-            name: str = decode_first(path, arguments)
+        def decode_unit(_path: str, arguments: Any) -> str | None:
+            # A daemon-reload signals every unit twice, and `unpack` is several times slower.
+            name: str = arguments.get_child_value(0).get_string()
             return name if is_followed(name) else None
 
         def decode_job(_path: str, arguments: Any) -> tuple[str, str, str]:
@@ -350,8 +349,8 @@ class UnitTracker:
             PROPERTIES_INTERFACE,
             "PropertiesChanged",
             UNIT_INTERFACE,
-            decode_other_service,
-            self._on_other_service,
+            parse_service_state,
+            self._on_service_state,
         )
         on_manager_signal("UnitNew", decode_unit, self._on_loaded)
         on_manager_signal("UnitRemoved", decode_unit, self._on_unloaded)
@@ -396,10 +395,13 @@ class UnitTracker:
             if fields.get("condition_met") is False:
                 self._request_faults()
 
-    def _on_other_service(self, change: tuple[str, bool]) -> None:
-        name, has_failed = change
-        # A read in progress may be about to return this service as a failed part.
-        if has_failed or self._faults.has_part(name) or not self._up_to_date.is_set():
+    def _on_service_state(self, change: tuple[str, UnitFields]) -> None:
+        """Handle the state of any service: it may be a part of a group, or a group that has started."""
+        name, state = change
+        if self._faults.apply_state(name, state):
+            self._apply_faults(self._faults.groups)
+        is_started_group = (name in self.selection or name in self.units) and state["sub_state"] == "exited"
+        if is_started_group or self._faults.needs_read(name, state):
             self._request_faults()
 
     def _request_faults(self) -> None:
@@ -407,8 +409,8 @@ class UnitTracker:
         self._up_to_date.clear()
         self._wake.set()
 
-    def _on_trigger(self, _name: str) -> None:
-        self._triggers_due = True
+    def _on_trigger(self, name: str) -> None:
+        self._changed_triggers.add(name)
         self._up_to_date.clear()
         self._wake.set()
 

@@ -80,7 +80,11 @@ class Unit:
     unloadable: Unit | None = None
     """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
     failed_parts: tuple[Unit, ...] = ()
-    """The failed services that are PartOf= it, also indirectly, except those that the agent follows."""
+    """The failed services in its group, also in nested groups, except those that the agent follows."""
+    required_parts: frozenset[str] = frozenset()
+    """The names of the failed parts that it requires."""
+    has_running_part: bool = False
+    """True if it has a failed part, and the daemon of another part runs."""
     unmet_conditions: tuple[str, ...] = ()
     """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
 
@@ -88,6 +92,11 @@ class Unit:
     def is_active(self) -> bool:
         """True if it has started and is not stopping, as for `systemctl is-active`."""
         return self.active_state in ACTIVE_STATES
+
+    @property
+    def is_group(self) -> bool:
+        """True if it has no daemon of its own, so that its parts do its work."""
+        return self.type == "oneshot" or self.sub_state == "exited"
 
     @property
     def is_frozen(self) -> bool:

@@ -19,6 +19,7 @@ FIGURES = {
         "{}: more memory, MiB": r"^(source|target): .* (#) MiB",
     },
     "ctl": {"{}, ratio": r"^(cw-headctl .*), ms: .* ratio (#)"},
+    "failed_units": {"{}, ratio": r"^(.*): baseline .* ratio (#)"},
     "footprint": {"{}, ratio": r"^([^,\n]*), \w+: baseline .* ratio (#)", "idle, % of a core": r"^idle CPU .*?: (#)%"},
     "memory": {"{}, MiB": r"^(\w[^,\n]*).*: (#) MiB$", "{}, % of a core": r"^(.*), at (#)% of a core"},
     "search": {

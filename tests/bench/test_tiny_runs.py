@@ -10,7 +10,16 @@ from tests.support.heads.layers import CHECKOUT
 
 pytestmark = [pytest.mark.release, pytest.mark.booted]
 
-FIGURE_COUNTS = {"boot": 1, "cluster": 8, "copy": 5, "ctl": 2, "footprint": 3, "memory": 9, "services": 1}
+FIGURE_COUNTS = {
+    "boot": 1,
+    "cluster": 8,
+    "copy": 5,
+    "ctl": 2,
+    "failed_units": 3,
+    "footprint": 3,
+    "memory": 9,
+    "services": 1,
+}
 
 
 @pytest.mark.parametrize("name", sorted(find_benches(CHECKOUT).keys() - {"search"}))

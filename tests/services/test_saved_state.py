@@ -32,6 +32,7 @@ from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 
 ONE = "clusterware-one.service"
+GROUP = "clusterware-group.service"
 
 
 @dataclass
@@ -148,12 +149,14 @@ async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) 
         await wait_for(lambda: "ConditionPathExists=/late" in supervisor.events.services[0].reason)
 
 
-@pytest.mark.parametrize("group", [ONE, "middle.service"])
+@pytest.mark.parametrize("group", [GROUP, "middle.service"])
 async def test_a_failed_part_outside_the_patterns_is_known_until_its_reset(machine: Machine, group: str) -> None:
     def failed_parts(supervisor: Supervisor) -> list[str]:
         return [part.name for unit in supervisor.units for part in unit.failed_parts]
 
-    machine.systemd.install("middle.service", Spec(part_of=ONE))
+    for name, outer in ((GROUP, ""), ("middle.service", GROUP)):
+        machine.systemd.install(name, Spec(Behaviour.ONE_SHOT, part_of=outer))
+        await machine.systemd.ended(machine.systemd.start(name))
     parts = ("clusterware-part.service", "part.service")
     for name in parts:
         machine.systemd.install(name, Spec(part_of=group))

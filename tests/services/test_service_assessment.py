@@ -13,6 +13,8 @@ from hypothesis import strategies as st
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.doctor.finding import Level
+from agent.doctor.ignored import compute_id
+from agent.services.findings import to_finding
 from agent.services.state.advice import next_command
 from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, Permission, ServiceFacts
@@ -154,6 +156,28 @@ def test_a_failed_part_counts_for_a_group_that_is_in_use(fields, state, level):
         assert row.command == "systemctl reset-failed x@1.service && systemctl start x@1.service"
 
 
+@pytest.mark.parametrize(
+    ("active_state", "pause_reason", "level"),
+    [("active", "", Level.FAILED), ("active", "paused", Level.WARNING), ("inactive", "", Level.WARNING)],
+)
+def test_a_failed_part_is_only_a_warning_during_a_pause_or_a_stop(active_state, pause_reason, level):
+    group = Unit("x.service", active_state=active_state, file_state="enabled", type="oneshot", failed_parts=(PART,))
+    (problem,) = assess(ServiceFacts(group, pause_reason=pause_reason)).problems
+    assert (problem.cause, problem.level) == ("part-failed", level)
+
+
+def test_the_advice_accepts_an_optional_part_and_starts_an_essential_one():
+    helper = replace(PART, name="helper.service")
+    group = Unit("x.service", active_state="active", type="oneshot", failed_parts=(helper,), has_running_part=True)
+    (problem,) = assess(ServiceFacts(group)).problems
+    finding = to_finding("x", problem)
+    assert f"`cw-headctl status --ignore {compute_id(finding)}`" in finding.todo
+    assert finding.command.endswith("systemctl start helper.service")
+    (problem,) = assess(ServiceFacts(replace(group, failed_parts=(helper, PART)))).problems
+    assert problem.items == (helper.name, PART.name)
+    assert "helper" not in str(problem.advice)
+
+
 @pytest.mark.parametrize("fields", [{"type": "oneshot"}, {"name": ETCD_UNIT}, {"file_state": "disabled"}])
 def test_some_skipped_services_are_no_problem_although_they_have_run(fields):
     daemon = Unit("x.service", file_state="enabled", condition_met=False)
@@ -182,6 +206,7 @@ _FILES = [
     *(("loaded", state) for state in ("enabled", "enabled", "enabled-runtime", "disabled", "static", "generated")),
     *(("masked", "masked"), ("masked", "masked-runtime"), ("not-found", ""), ("bad-setting", "enabled")),
 ]
+_PART_NAMES = (PART.name, "helper.service")
 _RESULTS = st.sampled_from(["success", "exit-code", "start-limit-hit"])
 _SELDOM = st.sampled_from([False, False, False, True])
 
@@ -196,7 +221,8 @@ def any_facts(draw):
     unit = replace(unit, **flags, type=kind, is_wanted=file == "generated", condition_met=not draw(_SELDOM))
     unit = replace(unit, unloadable=draw(st.sampled_from([None, None, None, MASKED, ABSENT])))
     part = replace(PART, refuses_start=draw(_SELDOM), load_state=draw(st.sampled_from(["loaded", "not-found"])))
-    unit = replace(unit, failed_parts=(part,) if draw(_SELDOM) else ())
+    part = replace(part, name=draw(st.sampled_from(_PART_NAMES)))
+    unit = replace(unit, failed_parts=(part,) if draw(_SELDOM) else (), has_running_part=draw(st.booleans()))
     trigger = st.builds(
         Trigger,
         st.sampled_from(["x.socket", "x.timer"]),
@@ -258,7 +284,7 @@ def try_job(verb, name, units, service):
         assert (unit.load_state, unit.refuses_start) == ("loaded", False)
         assert name != service or unit.unloadable is None
         assert (unit.active_state, unit.result) != ("failed", "start-limit-hit")
-        assert name in (service, PART.name) or units[service].load_state == "loaded"
+        assert name in (service, *_PART_NAMES) or units[service].load_state == "loaded"
         assert not name.endswith(".socket") or units[service].has_ended
 
 

@@ -51,8 +51,13 @@ class PropagationResult(Struct, frozen=True):
     """About the units that may fail."""
 
 
-async def find_affected(manager: SystemdUnitManager, verb: JobType, unit: str, details: UnitDetails) -> AffectedUnits:
-    """Find the units that a job will reach, also through others. Raises AgentError."""
+async def find_affected(
+    manager: SystemdUnitManager, verb: JobType, unit: str, details: UnitDetails, may_fail: Collection[str] = ()
+) -> AffectedUnits:
+    """Find the units that a job will reach, also through others. Raises AgentError.
+
+    `may_fail` are the failed parts without which the unit has worked so far.
+    """
     known = {unit: details}
 
     async def follow(relation: Callable[[UnitDetails], Collection[str]]) -> list[str]:
@@ -67,6 +72,7 @@ async def find_affected(manager: SystemdUnitManager, verb: JobType, unit: str, d
     running = await manager.read_units(reached)
     starts = details.also_starts if verb in (JobType.START, JobType.RESTART) else ()
     needed = await follow(lambda related: [name for name in (*related.parts, *related.requires) if name in starts])
+    needed = [name for name in needed if name not in may_fail]
     wanted = [name for name in starts if name not in needed]
     return AffectedUnits(verb, running, tuple(needed), tuple(wanted))
 

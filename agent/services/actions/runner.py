@@ -21,7 +21,13 @@ from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.state.failure_cause import describe_cause
-from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, is_starting, is_up
+from agent.services.state.unit_status import (
+    awaits_auto_restart,
+    find_optional_parts,
+    has_lost_process,
+    is_starting,
+    is_up,
+)
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Enablement, JobType, Unit, UnitDetails
@@ -190,7 +196,8 @@ class ActionRunner:
         except (DependencyFailed, NotFound):  # The job fails for the same reason, with a better message.
             before = UnitDetails()
         if replace:
-            affected = await find_affected(self._manager, verb, unit, before)
+            may_fail = find_optional_parts(self._find(unit) or Unit(unit))
+            affected = await find_affected(self._manager, verb, unit, before, may_fail)
         else:  # After a restart by the agent, the restart policy looks at each of the other services by itself.
             affected = AffectedUnits(verb)
         if action is ServiceAction.RESTART and not replace:

@@ -17,7 +17,7 @@ from agent.services.state.unit_status import (
     awaits_auto_restart,
     describe_load_fault,
     describe_unknown_state,
-    has_failed_part,
+    find_essential_parts,
     has_lost_process,
     is_enabled,
     is_starting,
@@ -114,7 +114,7 @@ def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     health = facts.health
     if has_lost_process(unit):
         return ServiceState.NO_PROCESS, "its process has ended"
-    if unit.is_frozen or unit.is_stuck_in_reload or has_failed_part(unit):
+    if unit.is_frozen or unit.is_stuck_in_reload or find_essential_parts(unit):
         return ServiceState.UNHEALTHY, "it does not work, although systemd calls it active"
     runs = "active (exited)" if unit.sub_state == "exited" else "running"
     if health is None:

@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, command
+from agent.base.advice import Message, Text, command, ctl
 from agent.base.formatting import format_duration, join_some
 from agent.base.service_names import short_name
 from agent.config.system_files import ETCD_UNIT
-from agent.doctor.finding import Level
+from agent.doctor.finding import Finding, Level
+from agent.doctor.ignored import compute_id
 from agent.services.state.advice import (
     RELOAD_AGENT,
     advise_applying,
@@ -27,10 +28,12 @@ from agent.services.state.unit_status import (
     ONE_SHOT,
     describe_load_fault,
     describe_unknown_state,
+    find_essential_parts,
     has_failed_part,
     is_enabled,
     is_starting,
     is_up,
+    join_short_names,
 )
 from agent.services.wire import ServiceState
 from agent.systemd.units import KNOWN_STATES, Trigger, Unit
@@ -38,6 +41,9 @@ from agent.systemd.units import KNOWN_STATES, Trigger, Unit
 LONG_START = 300.0
 """Seconds after which a start that has not finished is a problem."""
 HEALTH_CHECK_FAILED = "health-check-failed"
+SERVICES_CHECK = "services"
+"""The check in the findings for all other problems."""
+_PART_FAILED = "part-failed"
 
 
 class Problem(Struct, frozen=True):
@@ -124,11 +130,22 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
 
 
 def _describe_failed_parts(facts: ServiceFacts) -> Problem:
-    parts = facts.unit.failed_parts
+    unit = facts.unit
+    parts = unit.failed_parts
+    names = tuple(part.name for part in parts)
     listed = join_some([f"{short_name(part.name)} ({part.result})" for part in parts])
     detail = f"a part of it has failed: {listed}" if len(parts) == 1 else f"parts of it have failed: {listed}"
-    level = Level.FAILED if facts.unit.is_active and not facts.pause_reason else Level.WARNING
-    return Problem("part-failed", level, detail, advise_parts(parts), tuple(part.name for part in parts))
+    if essential := find_essential_parts(unit):
+        level = Level.FAILED if unit.is_active and not facts.pause_reason else Level.WARNING
+        return Problem(_PART_FAILED, level, detail, advise_parts(essential), names)
+    finding = Finding(SERVICES_CHECK, Level.WARNING, short_name(unit.name), detail, cause=_PART_FAILED)
+    advice = Message(
+        "if this head does not need {}, accept the failure with `{}`. Otherwise {}",
+        join_short_names(names),
+        ctl("status", "--ignore", compute_id(finding)),
+        advise_parts(parts),
+    )
+    return Problem(_PART_FAILED, Level.WARNING, detail, advice, names)
 
 
 def _find_skip_problem(facts: ServiceFacts) -> Problem | None:

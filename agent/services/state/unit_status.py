@@ -64,8 +64,26 @@ def has_lost_process(unit: Unit) -> bool:
 
 def has_failed_part(unit: Unit) -> bool:
     """Return whether a unit without a daemon of its own is in use, and a service that it groups has failed."""
-    is_group = unit.type == ONE_SHOT or unit.sub_state == "exited"
-    return bool(unit.failed_parts) and is_group and (unit.is_active or is_enabled(unit))
+    return bool(unit.failed_parts) and unit.is_group and (unit.is_active or is_enabled(unit))
+
+
+def find_essential_parts(unit: Unit) -> tuple[Unit, ...]:
+    """Return the failed parts without which a group does not work.
+
+    An instance is essential although the group only wants it: another database is no substitute for it.
+    """
+    if not has_failed_part(unit):
+        return ()
+    if not unit.has_running_part:
+        return unit.failed_parts
+    return tuple(part for part in unit.failed_parts if part.name in unit.required_parts or "@" in part.name)
+
+
+def find_optional_parts(unit: Unit) -> set[str]:
+    """Return the names of the failed parts without which a group works."""
+    if not has_failed_part(unit):
+        return set()
+    return {part.name for part in unit.failed_parts} - {part.name for part in find_essential_parts(unit)}
 
 
 def describe_unknown_state(unit: Unit) -> str | None:

@@ -20,6 +20,7 @@ NAME = "org.freedesktop.systemd1"
 ROOT = "/org/freedesktop/systemd1"
 MANAGER = f"{NAME}.Manager"
 PROPERTIES = "org.freedesktop.DBus.Properties"
+INVERSE_DEPENDENCIES = {"ConsistsOf": "PartOf", "BoundBy": "BindsTo", "Before": "After"}
 HELPER = re.compile(r"clusterware-head-agent-(enable|disable)@(.+)\.service")
 
 
@@ -54,6 +55,8 @@ class FakeSystemd:
         self._held: list[Message] | None = None
         self.calls: list[str] = []
         """The methods that were called, in order."""
+        self.asked: set[str] = set()
+        """The units of which a property was read."""
         self.before: dict[str, Callable[[], object]] = {}
         """What happens just before the next call of a method."""
         self.state = "running"
@@ -288,7 +291,14 @@ class FakeSystemd:
         return "o", [self._queue("ReloadUnit", name)]
 
     def _get(self, path: str, name: str) -> Variant:
-        return self._unit_at(path).properties()[name]
+        unit = self._unit_at(path)
+        self.asked.add(unit.name)
+        if setting := INVERSE_DEPENDENCIES.get(name):
+            others = self._units.values()
+            return Variant(
+                "as", [other.name for other in others if unit.name in other.spec.dependencies[setting].split()]
+            )
+        return unit.properties()[name]
 
     def _unit_at(self, path: str) -> FakeUnit:
         for unit in [*self._units.values(), *(FakeUnit(name) for name in self._files)]:
@@ -404,7 +414,9 @@ class FakeSystemd:
             unit.enter("activating", "start")
             self._changed(unit)
             await self.may_finish_start.wait()
-        unit.enter("active", "running")
+        if unit.spec.behaviour is Behaviour.ONE_SHOT:
+            unit.pid = 0
+        unit.enter("active", "running" if unit.pid else "exited")
         self._changed(unit)
         if unit.spec.behaviour is Behaviour.CRASHING:
             self._spawn(self._crash(unit))

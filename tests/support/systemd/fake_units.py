@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from dbus_fast import Variant
 
-from tests.support.systemd.unit_specs import Spec
+from tests.support.systemd.unit_specs import Behaviour, Spec
 
 UNIT, SERVICE = "org.freedesktop.systemd1.Unit", "org.freedesktop.systemd1.Service"
 
@@ -97,14 +97,18 @@ class FakeUnit:
             "Result": Variant("s", self.result),
             "ExecMainCode": Variant("i", 2 if self.result == "signal" else 1 if self.main_exit else 0),
             "ExecMainStatus": Variant("i", {"signal": 9, "exit-code": 1}.get(self.result, 0)),
-            "Type": Variant("s", "simple"),
+            "Type": Variant("s", "oneshot" if self.spec.behaviour is Behaviour.ONE_SHOT else "simple"),
             "ConditionTimestamp": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionTimestampMonotonic": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
             "ConditionResult": Variant("b", not self.skipped_at),
             "Conditions": Variant(
                 "a(sbbsi)", [["ConditionPathExists", False, False, "/late", -1]] if self.skipped_at else []
             ),
-            "PartOf": Variant("as", self.spec.part_of.split()),
+            **{name: Variant("as", units.split()) for name, units in self.spec.dependencies.items()},
+            "Requisite": Variant("as", []),
+            "Triggers": Variant("as", []),
+            "StateChangeTimestampMonotonic": Variant("t", max(self.since.values(), default=0)),
+            "ExecReload": Variant("a(sasbttttuii)", []),
             "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
             "RefuseManualStop": Variant("b", False),  # noqa: FBT003
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),

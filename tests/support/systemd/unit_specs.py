@@ -22,6 +22,8 @@ class Behaviour(StrEnum):
     """Stops with an error."""
     STUBBORN = "stubborn"
     """Ignores the stop. A real systemd kills it after a second, the fake when the test lets it."""
+    ONE_SHOT = "one-shot"
+    """Ends at once, and stays active."""
 
 
 @dataclass(frozen=True)
@@ -34,14 +36,28 @@ class Spec:
     reloads: bool = False
     alias: str = ""
     part_of: str = ""
+    binds_to: str = ""
+    requires: str = ""
+    wants: str = ""
+    after: str = ""
+
+    @property
+    def dependencies(self) -> dict[str, str]:
+        """The settings that name other units."""
+        return {
+            "PartOf": self.part_of,
+            "BindsTo": self.binds_to,
+            "Requires": self.requires,
+            "Wants": self.wants,
+            "After": self.after,
+        }
 
     def text(self) -> str:
         """The unit file."""
         unit, service = [f"Description={self.description}"], list(_SERVICE[self.behaviour])
         if self.behaviour is Behaviour.CRASHING:
             unit += ["StartLimitIntervalSec=1h", "StartLimitBurst=3"]
-        if self.part_of:
-            unit.append(f"PartOf={self.part_of}")
+        unit += [f"{name}={units}" for name, units in self.dependencies.items() if units]
         if self.reloads:
             service.append("ExecReload=/bin/true")
         lines = ["[Unit]", *unit, "[Service]", *service]
@@ -54,6 +70,7 @@ class Spec:
 _LOOP = "while :; do sleep 0.05; done"
 _SERVICE = {
     Behaviour.STEADY: ["ExecStart=/bin/sleep infinity"],
+    Behaviour.ONE_SHOT: ["Type=oneshot", "RemainAfterExit=yes", "ExecStart=/bin/true"],
     Behaviour.SLOW: [
         "Type=notify",
         "NotifyAccess=all",

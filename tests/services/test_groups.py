@@ -1,0 +1,190 @@
+"""Which failed parts a group has, what they mean for it, and what the units of other programs cost."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.row import to_service
+from agent.systemd.unit_tracker import UnitTracker
+from agent.systemd.units import UnitChanged, UnitEvent
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Behaviour, Spec
+
+GROUP = "our-group.service"
+A = "a.service"
+B = "b.service"
+INNER = "inner.service"
+EMPTY = Spec(Behaviour.ONE_SHOT)
+PART = Spec(part_of=GROUP)
+BOUND = Spec(binds_to=GROUP)
+CLIENT = Spec(binds_to=GROUP, after=GROUP)
+WELL = ("ready", "ok")
+DEGRADED = ("ready", "warning")
+BROKEN = ("unhealthy", "failed")
+
+
+@dataclass
+class Machine:
+    """A systemd, and the tracker of its units `our-*`."""
+
+    systemd: FakeSystemd
+    tracker: UnitTracker
+    events: list[UnitEvent]
+
+    async def start(self, specs: dict[str, Spec]) -> None:
+        for name, spec in specs.items():
+            self.systemd.install(name, spec)
+        self.systemd.reload()
+        await self.catch_up()
+        for name in specs:
+            await self.systemd.ended(self.systemd.start(name))
+        await self.catch_up()
+
+    async def catch_up(self) -> None:
+        assert self.tracker.systemd is not None
+        await self.tracker.systemd.version()  # The answer follows all earlier signals.
+        await self.tracker.wait_until_current()
+
+    async def verdict(self) -> tuple[str, str]:
+        await self.catch_up()
+        row = to_service(ServiceFacts(self.tracker.units[GROUP]))
+        return row.state, row.level
+
+
+@pytest.fixture
+async def machine(tmp_path: Path) -> AsyncIterator[Machine]:
+    bus = PrivateBus(tmp_path)
+    bus.start()
+    machine = Machine(FakeSystemd(bus), UnitTracker(bus.address), [])
+    await machine.systemd.connect()
+    machine.tracker.select_units(["our-*.service"])
+    running = asyncio.create_task(machine.tracker.run(machine.events.append))
+    await machine.tracker.connected.wait()
+    yield machine
+    running.cancel()
+    await asyncio.wait([running])
+    await machine.systemd.close()
+    bus.stop()
+
+
+CASES = {
+    "the only daemon": ({A: PART, GROUP: replace(EMPTY, wants=A)}, BROKEN),
+    "optional": ({A: PART, B: PART}, DEGRADED),
+    "required": ({A: PART, B: PART, GROUP: replace(EMPTY, requires=A)}, BROKEN),
+    "bound in both directions": ({A: BOUND, B: PART, GROUP: replace(EMPTY, binds_to=A)}, BROKEN),
+    "instance": ({"a@1.service": PART, B: PART}, BROKEN),
+    "bound": ({A: BOUND, B: BOUND}, DEGRADED),
+    "client": ({A: CLIENT}, WELL),
+    "wanted, and starts later": ({A: CLIENT, GROUP: replace(EMPTY, wants=A)}, BROKEN),
+    "required, and starts later": ({A: CLIENT, GROUP: replace(EMPTY, requires=A)}, BROKEN),
+    "only a client runs": ({A: PART, B: CLIENT}, BROKEN),
+    "the other part has no daemon": ({A: PART, B: replace(EMPTY, part_of=GROUP)}, BROKEN),
+    "the other part is supervised": ({A: PART, "our-b.service": PART}, DEGRADED),
+    "supervised": ({"our-a.service": PART}, WELL),
+    "in a supervised group": (
+        {A: Spec(part_of="our-b.service"), "our-b.service": replace(EMPTY, part_of=GROUP)},
+        WELL,
+    ),
+    "required through a nested group": (
+        {
+            A: Spec(part_of=INNER),
+            B: PART,
+            INNER: replace(EMPTY, part_of=GROUP, requires=A),
+            GROUP: replace(EMPTY, requires=INNER),
+        },
+        BROKEN,
+    ),
+    "cycle": ({A: PART, GROUP: replace(EMPTY, part_of=A)}, BROKEN),
+    "the unit has its own daemon": ({A: PART, GROUP: Spec()}, WELL),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+async def test_the_state_of_a_group_after_the_first_unit_has_failed(machine: Machine, case: str) -> None:
+    specs, expected = CASES[case]
+    await machine.start({GROUP: EMPTY} | specs)
+    assert await machine.verdict() == WELL
+    machine.systemd.kill(next(iter(specs)))
+    assert await machine.verdict() == expected
+    machine.systemd.reload()
+    assert await machine.verdict() == expected
+
+
+async def test_a_group_follows_its_other_parts_and_finds_a_new_one(machine: Machine) -> None:
+    systemd = machine.systemd
+    await machine.start({GROUP: EMPTY, A: PART})
+    systemd.kill(A)
+    assert await machine.verdict() == BROKEN
+    systemd.install(B, PART)
+    await systemd.ended(systemd.start(B))
+    assert await machine.verdict() == DEGRADED
+    await systemd.ended(systemd.stop(B))
+    assert await machine.verdict() == BROKEN
+
+
+async def test_a_group_that_starts_after_the_failure_has_the_failed_part(machine: Machine) -> None:
+    machine.systemd.install(GROUP, EMPTY)
+    await machine.start({A: PART})
+    machine.systemd.kill(A)
+    await machine.catch_up()
+    await machine.systemd.ended(machine.systemd.start(GROUP))
+    assert await machine.verdict() == BROKEN
+
+
+async def test_a_part_that_is_starting_keeps_its_group_ready(machine: Machine) -> None:
+    systemd = machine.systemd
+    systemd.may_finish_start.set()
+    await machine.start({GROUP: EMPTY, A: PART, B: replace(PART, behaviour=Behaviour.SLOW)})
+    systemd.kill(A)
+    await systemd.ended(systemd.stop(B))
+    systemd.may_finish_start.clear()
+    systemd.start(B)
+    assert await machine.verdict() == DEGRADED
+
+
+async def test_a_signal_during_a_read_is_newer_than_its_result(machine: Machine) -> None:
+    systemd = machine.systemd
+    await machine.start({GROUP: EMPTY, A: PART, B: PART})
+    # The first list has the groups, the second one their parts, and the third one the failed parts.
+    lists = iter([None, None, lambda: systemd.exit(B)])
+
+    def on_list() -> None:
+        if step := next(lists):
+            step()
+        else:
+            systemd.before["ListUnitsByPatterns"] = on_list
+
+    systemd.before["ListUnitsByPatterns"] = on_list
+    machine.events.clear()
+    systemd.kill(A)
+    assert await machine.verdict() == BROKEN
+    assert not any(event.unit.has_running_part for event in machine.events if isinstance(event, UnitChanged))
+
+
+@pytest.mark.parametrize("suffix", ["service", "timer"])
+async def test_the_failure_of_another_unit_reads_none_of_the_earlier_ones(machine: Machine, suffix: str) -> None:
+    others = [f"other@{number}.{suffix}" for number in range(4)]
+    await machine.start({GROUP: EMPTY, A: PART} | dict.fromkeys(others, Spec()))
+    for name in others:
+        machine.systemd.asked.clear()
+        machine.systemd.kill(name)
+        await machine.catch_up()
+        assert machine.systemd.asked <= {GROUP, A, name}
+
+
+async def test_a_reload_reads_no_failed_service_of_another_program(machine: Machine) -> None:
+    await machine.start({GROUP: EMPTY, A: Spec(), B: Spec()})
+    machine.systemd.kill(A)
+    machine.systemd.kill(B)
+    machine.systemd.uninstall(B)
+    machine.systemd.asked.clear()
+    machine.systemd.reload()
+    await machine.catch_up()
+    assert machine.systemd.asked == {GROUP}
