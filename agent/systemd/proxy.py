@@ -119,7 +119,9 @@ class SystemdProxy:
                 for name, row in unloaded.items()
             ),
         )
-        unloadable = await self._find_unloadable_requirements(list(loaded))
+        # A unit that the selection matches only by an alias is not in `loaded`. If it is in use, its type was read.
+        in_use = [unit.name for unit in units if unit.type]
+        unloadable = await self._find_unloadable_requirements(in_use)
         by_name = {
             unit.name: replace(
                 unit, aliases=frozenset(aliases.get(unit.name, ())), unloadable=unloadable.get(unit.name)

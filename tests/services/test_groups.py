@@ -12,7 +12,7 @@ import pytest
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service
 from agent.systemd.unit_tracker import UnitTracker
-from agent.systemd.units import UnitChanged, UnitEvent
+from agent.systemd.units import Unit, UnitChanged, UnitEvent
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
@@ -188,3 +188,15 @@ async def test_a_reload_reads_no_failed_service_of_another_program(machine: Mach
     machine.systemd.reload()
     await machine.catch_up()
     assert machine.systemd.asked == {GROUP}
+
+
+@pytest.mark.parametrize(("name", "alias"), [("our-a.service", ""), (A, "our-a.service")])
+async def test_a_masked_requirement_is_found_from_the_unit_that_needs_it(
+    machine: Machine, name: str, alias: str
+) -> None:
+    await machine.start({B: Spec(), name: Spec(requires=B, alias=alias)})
+    assert machine.tracker.units[name].is_startable
+    machine.systemd.mask(B)
+    machine.systemd.reload()
+    await machine.catch_up()
+    assert machine.tracker.units[name].unloadable == Unit(B, load_state="masked", file_state="masked")
