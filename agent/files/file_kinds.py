@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import struct
 from collections.abc import Callable
 
@@ -87,6 +88,15 @@ def backing_file(read: ReadAt) -> str | None:
     if magic != b"QFI\xfb" or not 0 < offset < _QCOW2_MAX_HEADER or length > _QCOW2_MAX_PATH:
         return None
     return os.fsdecode(read(offset, length).partition(b"\0")[0]) or None
+
+
+def kernel_release(read: ReadAt) -> str | None:
+    """Return what `uname -r` prints with an x86 bzImage (Linux's arch/x86/boot.rst). None for any other file."""
+    if read(0x202, 4) != b"HdrS":
+        return None
+    offset = int.from_bytes(read(0x20E, 2), "little")  # Without a release it is 0, where a jump instruction is.
+    release = re.match(rb"([0-9][\w.+~^-]{0,63})[ \0]", read(0x200 + offset, 65))
+    return release[1].decode() if release else None
 
 
 def _is_unified_kernel_image(head: bytes) -> bool:

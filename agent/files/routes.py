@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 
 from msgspec import UNSET
@@ -34,6 +34,7 @@ from agent.files.wire import (
     RESTORE_FILES,
     SEARCH_PROGRESS,
     KeptFile,
+    RollbackNeed,
     StoredFile,
     Totals,
     TrashEntry,
@@ -42,6 +43,8 @@ from agent.web.audit import Audit
 from agent.web.plans import allow_plan_of_files, plan_meta
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import SCOPE, Route, RouteAccess
+
+ListRollbackNeeds = Callable[[], Awaitable[Sequence[RollbackNeed]]]
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 _FILES = "<{files:if}{files:#file}|{filename}|files>"
@@ -63,10 +66,12 @@ async def list_unused(request: RequestContext, files: FileService) -> Result[lis
     parameters=(SCOPE,),
     audit=Audit("move", "moved", "<{files:if}{files:#unused file}|the unused files> to the trash"),
 )
-async def remove_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
+async def remove_unused(
+    request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds
+) -> Result[list[StoredFile]]:
     """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
     allow_plan_of_files(request)
-    return await _remove(request, files, None)
+    return await _remove(request, files, rollbacks, None)
 
 
 @Route(
@@ -76,7 +81,7 @@ async def remove_unused(request: RequestContext, files: FileService) -> Result[l
     audit=Audit("move", "moved", f"{_FILES} to the trash"),
 )
 async def remove_named(
-    request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
+    request: RequestContext, disks: Disks, files: FileService, rollbacks: ListRollbackNeeds, live: LiveConfig
 ) -> Result[list[StoredFile]]:
     """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps.
 
@@ -89,12 +94,12 @@ async def remove_named(
             raise invalid_field("plan", "cannot be sent together with filenames")
         modified = {file.filename: file.modified for file in body.plan}
         request.audit_fields["filename"] = await asyncio.to_thread(sort_in_batches, modified, str)
-        return await _remove(request, files, modified.keys(), modified)
+        return await _remove(request, files, rollbacks, modified.keys(), modified)
     if body.filenames is UNSET:
         fault = FieldError("filenames", "is required")
         raise InvalidValue(f"the body is invalid: {fault}", fields=[fault])
     request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, sorted(body.filenames))
-    return await _remove(request, files, frozenset(filenames))
+    return await _remove(request, files, rollbacks, frozenset(filenames))
 
 
 def _question_of(request: RequestContext) -> AbstractContextManager[Question]:
@@ -110,6 +115,7 @@ async def _names_in_store(disks: Disks, live: LiveConfig, typed: Iterable[str]) 
 async def _remove(
     request: RequestContext,
     files: FileService,
+    rollbacks: ListRollbackNeeds,
     filenames: Collection[str] | None,
     modified: Mapping[str, str] | None = None,
 ) -> Result:
@@ -126,7 +132,18 @@ async def _remove(
     # A file that is young or protected was a target only if the request names it.
     spared = removal.search.unlisted + sum(1 for file in removal.search.kept if filenames is not None or file.failed)
     request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=spared + len(removal.kept))
-    return Result(removal.removed, meta={**meta, **(plan_meta(request) if dry_run else {})})
+    needed = await _find_rollbacks(rollbacks, removal.removed)
+    return Result(removal.removed, meta={**meta, **needed, **(plan_meta(request) if dry_run else {})})
+
+
+async def _find_rollbacks(
+    rollbacks: ListRollbackNeeds, files: Sequence[StoredFile | TrashedFile]
+) -> dict[str, list[RollbackNeed]]:
+    """Return the part of `meta` that names the rollbacks that need some of the files."""
+    needs = await rollbacks() if files else ()
+    wanted = {need.filename for need in needs}
+    found = {file.filename for file in files if file.filename in wanted}
+    return {"rollbacks": [need for need in needs if need.filename in found]} if found else {}
 
 
 @Route(SEARCH_PROGRESS, RouteAccess.KNOWN_HEAD)
@@ -168,11 +185,12 @@ async def accept_empty(request: RequestContext, platform: PlatformObjects, live:
 
 
 @Route(LIST_TRASH, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
-async def list_trash(request: RequestContext, files: FileService) -> Result:
+async def list_trash(request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds) -> Result:
     """List the files in the trash, the oldest first."""
     allow_plan_of_files(request)
     trash = await files.trash.list_files()
-    return Result(map(_trash_entry, trash), meta={**_totals(trash), **plan_meta(request)})
+    needed = await _find_rollbacks(rollbacks, trash)
+    return Result(map(_trash_entry, trash), meta={**_totals(trash), **needed, **plan_meta(request)})
 
 
 @Route(
@@ -181,9 +199,7 @@ async def list_trash(request: RequestContext, files: FileService) -> Result:
     extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]},
     audit=Audit("restore", "restored", "<{restored}|{filename}|files> from the trash", remainder="not restored"),
 )
-async def restore_files(
-    request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
-) -> Result[list[TrashEntry]]:
+async def restore_files(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
     """Restore files from the trash. If one is not there, or its name is taken, none is restored."""
     body = await request.body_as(RESTORE_FILES.body)
     request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, body.filenames)
@@ -192,15 +208,18 @@ async def restore_files(
     request.record_outcome(changed=bool(restored), kept=len(kept))
     names = {file.filename for file in restored}
     others = [_trash_entry(file) for file in await files.trash.list_files() if file.filename in names]
-    return _trash_result(restored, kept, other_copies=others)
+    beside = {"kept": kept, "other_copies": others}
+    return Result(map(_trash_entry, restored), meta=_totals(restored), extra_fields=beside)
 
 
 @Route(
     EMPTY_TRASH, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]}, audit=_EMPTY_TRASH_AUDIT
 )
-async def empty_trash(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
+async def empty_trash(
+    request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds
+) -> Result[list[TrashEntry]]:
     """Delete all files in the trash. `force` does not check whether an object refers to them."""
-    return await _empty(request, files, None)
+    return await _empty(request, files, rollbacks, None)
 
 
 @Route(
@@ -210,23 +229,24 @@ async def empty_trash(request: RequestContext, files: FileService) -> Result[lis
     extra_fields={"kept": list[KeptFile]},
     audit=_EMPTY_TRASH_AUDIT,
 )
-async def delete_planned(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
+async def delete_planned(
+    request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds
+) -> Result[list[TrashEntry]]:
     """Delete only those files in the trash that a plan names."""
     allow_plan_of_files(request)
     body = await request.body_as(EMPTY_TRASH_PLANNED.body)
-    return await _empty(request, files, {(file.filename, file.slot) for file in body.plan})
+    return await _empty(request, files, rollbacks, {(file.filename, file.slot) for file in body.plan})
 
 
-async def _empty(request: RequestContext, files: FileService, plan: Collection[tuple[str, str]] | None) -> Result:
+async def _empty(
+    request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds, plan: Collection[tuple[str, str]] | None
+) -> Result:
     deleted, kept = await files.trash.empty(plan, force=request.flag("force"))
     request.audit_fields |= _totals(deleted)
     skipped = len(kept) if plan is None else len(plan) - len(deleted)
     request.record_outcome(changed=bool(deleted), kept=skipped)
-    return _trash_result(deleted, kept)
-
-
-def _trash_result(files: Sequence[TrashedFile], kept: Sequence[KeptFile], **more: object) -> Result:
-    return Result(map(_trash_entry, files), meta=_totals(files), extra_fields={"kept": kept, **more})
+    meta = {**_totals(deleted), **await _find_rollbacks(rollbacks, deleted)}
+    return Result(map(_trash_entry, deleted), meta=meta, extra_fields={"kept": kept})
 
 
 def _trash_entry(file: TrashedFile) -> TrashEntry:
@@ -238,19 +258,24 @@ def _totals(files: Sequence[TrashedFile]) -> Totals:
 
 
 def routes(
-    disks: Disks, files: FileService, references: References, platform: PlatformObjects, live: LiveConfig
+    disks: Disks,
+    files: FileService,
+    references: References,
+    platform: PlatformObjects,
+    rollbacks: ListRollbackNeeds,
+    live: LiveConfig,
 ) -> list[Route]:
     """Return the routes of the file store."""
     return [
         list_unused.bind(files),
-        remove_unused.bind(files),
-        remove_named.bind(disks, files, live),
+        remove_unused.bind(files, rollbacks),
+        remove_named.bind(disks, files, rollbacks, live),
         show_progress.bind(files),
         list_references.bind(disks, references, live),
         tell_texts.bind(references),
         accept_empty.bind(platform, live),
-        list_trash.bind(files),
+        list_trash.bind(files, rollbacks),
         restore_files.bind(disks, files, live),
-        empty_trash.bind(files),
-        delete_planned.bind(files),
+        empty_trash.bind(files, rollbacks),
+        delete_planned.bind(files, rollbacks),
     ]

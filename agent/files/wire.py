@@ -199,6 +199,17 @@ class MissingObject(Struct, frozen=True):
     target: str
 
 
+class RollbackNeed(Struct, frozen=True, omit_defaults=True):
+    """A file, or the image with a uid, that the rollback of the boot configuration `uid` needs. It keeps nothing."""
+
+    uid: str
+    name: str
+    field: str
+    """`kernel`, `initramfs` or `image`."""
+    filename: str | None = None
+    image: str | None = None
+
+
 class PlannedRemoval(Struct, frozen=True, forbid_unknown_fields=True):
     """A file as a dry run lists it."""
 
@@ -246,6 +257,13 @@ class Totals(TypedDict):
     bytes: int
 
 
+class DeletionMeta(Totals):
+    """The totals of files that go to the trash or are deleted."""
+
+    rollbacks: NotRequired[list[RollbackNeed]]
+    """The rollbacks that need some of these files, if any are known to."""
+
+
 class UnusedMeta(Totals):
     """`bytes` is what the disk gets back, `took` is seconds."""
 
@@ -272,7 +290,7 @@ class UnusedMeta(Totals):
     """The highest directories whose files are all in `data`."""
 
 
-class RemovalMeta(UnusedMeta):
+class RemovalMeta(UnusedMeta, DeletionMeta):
     """`refused` is the reason why the removal needs `force`, with `dry_run`."""
 
     refused: NotRequired[str]
@@ -285,7 +303,7 @@ class RemovalMeta(UnusedMeta):
     """The largest body in which this answer can be sent back as a `plan`."""
 
 
-class TrashMeta(Totals):
+class TrashMeta(DeletionMeta):
     """The number of files in the trash, and their bytes."""
 
     max_plan_bytes: NotRequired[int]
@@ -325,5 +343,7 @@ MEASURE_DIRECTORY = Endpoint("GET", "/head/files/usage/entries", DirectoryUsage)
 ACCEPT_EMPTY = Endpoint("POST", "/head/files/accept-empty", str, body=AcceptEmptyRequest, meta=Changed)
 LIST_TRASH = Endpoint("GET", "/head/files/trash", list[TrashEntry], meta=TrashMeta)
 RESTORE_FILES = Endpoint("POST", "/head/files/restore", list[TrashEntry], body=RestoreFilesRequest, meta=Totals)
-EMPTY_TRASH = Endpoint("DELETE", "/head/files/trash", list[TrashEntry], meta=Totals)
-EMPTY_TRASH_PLANNED = Endpoint("POST", "/head/files/empty-trash", list[TrashEntry], body=EmptyTrashRequest, meta=Totals)
+EMPTY_TRASH = Endpoint("DELETE", "/head/files/trash", list[TrashEntry], meta=DeletionMeta)
+EMPTY_TRASH_PLANNED = Endpoint(
+    "POST", "/head/files/empty-trash", list[TrashEntry], body=EmptyTrashRequest, meta=DeletionMeta
+)

@@ -8,7 +8,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from agent.base.advice import AdviceStep
 from agent.base.endpoint import Endpoint
-from agent.files.wire import UnaskedHead
+from agent.files.wire import RollbackNeed, UnaskedHead
 
 Source = Literal["agent", "platform"]
 ImageKey = str
@@ -128,6 +128,8 @@ class PruneResult(Struct, frozen=True):
     """The seconds for which they stay in the trash after their removal."""
     unasked: list[UnaskedHead] = []
     """The heads whose text files may use more images than this head knows."""
+    rollbacks: list[RollbackNeed] = []
+    """The rollbacks that need some of `images`."""
 
 
 class RestoredImage(Struct, frozen=True):
@@ -186,6 +188,14 @@ class Rollback(Struct, frozen=True):
     """The former values of the fields that change."""
     restored: list[str]
     """The files that come back from this head's trash."""
+    releases: dict[str, str] = {}
+    """If the kernel changes: the release of each of the two, by filename, where this head can read it."""
+
+
+class StatMeta(TypedDict):
+    """`release` is what `uname -r` prints with a kernel, if the file's header has that."""
+
+    release: NotRequired[str]
 
 
 class ListMeta(TypedDict):
@@ -248,6 +258,6 @@ class ObjectEndpoints:
         """Empties a field."""
         return Endpoint("DELETE", f"{self._one}/{field}", dict[str, Fields], meta=ChangeMeta)
 
-    def stat(self, field: str) -> Endpoint[FileReference]:
+    def stat(self, field: str) -> Endpoint[FileReference, None, StatMeta]:
         """Describes this head's copy of the file of a field."""
-        return Endpoint("GET", f"{self._one}/{field}/stat", FileReference)
+        return Endpoint("GET", f"{self._one}/{field}/stat", FileReference, meta=StatMeta)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.files.file_kinds import detect_kind
+from agent.files.file_kinds import detect_kind, kernel_release
 
 ISO = b"\0" * 32768 + b"\x01CD001\x01\0"
 BZIMAGE = b"MZ" + b"\0" * 0x1FC + b"\x55\xaa" + b"\xeb\x6aHdrS" + b"\0" * 100
@@ -104,3 +104,20 @@ def test_the_kind_comes_from_the_content(content: bytes, kind: str) -> None:
 )
 def test_any_bytes_have_a_kind(content: bytes, beginning: bytes) -> None:
     assert _kind(beginning + content)
+
+
+@pytest.mark.parametrize(
+    ("magic", "offset", "text", "release"),
+    [
+        (b"HdrS", 0x100, b"5.14.0-427.el9.x86_64+debug (mockbuild@host) #1 SMP\0", "5.14.0-427.el9.x86_64+debug"),
+        (b"HdrS", 0x100, b"6.12.0\0", "6.12.0"),
+        (b"HdrS", 0x100, b"6.1\x1b[2J (root@host)\0", None),
+        (b"HdrS", 0x100, b"6" * 100, None),
+        (b"HdrS", 0xFFFF, b"6.12.0\0", None),
+        (b"HdrS", 0, b"6.12.0\0", None),
+        (b"none", 0x100, b"6.12.0\0", None),
+    ],
+)
+def test_only_a_well_formed_release_is_read_from_a_kernel(magic, offset, text, release):
+    content = (bytes(0x202) + magic + bytes(8) + offset.to_bytes(2, "little")).ljust(0x300, b"\0") + text
+    assert kernel_release(lambda start, length: content[start : start + length]) == release

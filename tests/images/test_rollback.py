@@ -9,12 +9,13 @@ from typing import Any
 
 import pytest
 
+from agent.base.errors import Unavailable
 from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.agents.image_site import BLOCK, ImageSite, image_site
+from tests.support.agents.image_site import BLOCK, DAY, ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.peers import MemoryPeers, answers
 from tests.support.machine.disks import DISKS
@@ -160,3 +161,52 @@ async def test_another_checksum_of_the_image_stops_the_rollback(site: ImageSite)
         await site.objects[Kind.BOOTCONFIG].patch("boot", {"image": image})
     await site.objects[Kind.IMAGE].patch("old", content("2"))
     assert await refusal(site, 409) == "image-changed"
+
+
+async def find_needs(site, method, path, body=None):
+    status, envelope = await site.ask(method, path, body)
+    assert status == 200, envelope
+    needs = envelope["data"]["rollbacks"] if "prune" in path else envelope["meta"].get("rollbacks", [])
+    return [(need["name"], need["field"], need.get("filename")) for need in needs]
+
+
+async def test_each_step_that_destroys_a_former_kernel_names_the_rollback(site):
+    site.write("unrelated")
+    await site.wait(DAY)
+    kernel = [("boot", "kernel", "vmlinuz")]
+
+    assert await find_needs(site, "POST", "/head/files/remove?force=1", {"filenames": ["unrelated"]}) == []
+    assert await find_needs(site, "GET", "/head/files/trash") == []
+    assert await find_needs(site, "DELETE", "/head/files/unused?dry_run=1") == kernel
+    assert await find_needs(site, "DELETE", "/head/files/unused?force=1") == kernel
+    assert await find_needs(site, "GET", "/head/files/trash") == kernel
+    assert await find_needs(site, "DELETE", "/head/files/trash") == kernel
+    assert await refusal(site, 409) == "file-gone"
+
+
+async def test_a_prune_names_the_rollback_that_needs_its_image(site):
+    await site.add_image("unrelated")
+    await site.wait(DAY)
+
+    for path in ("/images/prune?dry_run=1", "/images/prune"):
+        assert await find_needs(site, "POST", path, {"older_than": 0}) == [("boot", "image", None)]
+
+    assert await refusal(site, 409) == "image-gone"
+    await site.wait(DAY)
+    assert ("boot", "image", "old.img") in await find_needs(site, "DELETE", "/head/files/unused?dry_run=1")
+
+
+async def test_a_rollback_that_is_not_recorded_needs_nothing(site, records):
+    boot = await site.objects[Kind.BOOTCONFIG].get("boot")
+    await records.commit(Put(Kind.BOOTCONFIG, boot.uid, {**boot.body, "cmdline": "theirs"}, "boot"))
+    await trash_kernel(site)
+    assert await find_needs(site, "GET", "/head/files/trash") == []
+
+
+async def test_the_trash_is_listed_without_the_database(site, records):
+    async def fail():
+        raise Unavailable("it is damaged")
+
+    await trash_kernel(site)
+    records.race("after get", Kind.RELEASE, fail)
+    assert await find_needs(site, "GET", "/head/files/trash") == []

@@ -19,6 +19,7 @@ from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path, real_path
 from agent.files.disk.symlinks import resolve_symlinks
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
+from agent.files.file_kinds import kernel_release
 from agent.files.paths import escape_non_utf8
 
 
@@ -65,6 +66,12 @@ class OpenFile:
             size = len(await self._read(done, min(BLOCK_BYTES, self.size - done), update))
             done += size
             yield size
+
+    async def read_kernel_release(self) -> str | None:
+        """Return the release in the header of a kernel. None if there is none, or if it cannot be read."""
+        with suppress(OSError):
+            return await self._thread.run(lambda: kernel_release(lambda start, size: os.pread(self._fd, size, start)))
+        return None
 
     def _drop_cache(self) -> None:
         with suppress(OSError):  # The kernel drops only pages that are written. A read-only disk has no others.

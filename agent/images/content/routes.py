@@ -26,7 +26,7 @@ from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.images.validation.change_reporter import ChangeReporter
 from agent.images.validation.file_fields import check_filename
 from agent.images.validation.registrations import RegistrationChecker
-from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints
+from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints, StatMeta
 from agent.records.record import Kind, Record
 from agent.records.record_collection import FieldChanged, RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change
@@ -72,7 +72,9 @@ class _FieldHandlers:
         record = await self._get_record(request)
         async with self._open(request, record) as file:
             mtime = format_timestamp(file.status.st_mtime_ns)
-            return Result(FileReference(file.filename, record.body[self.field].get("chksum"), file.size, mtime))
+            reference = FileReference(file.filename, record.body[self.field].get("chksum"), file.size, mtime)
+            release = await file.read_kernel_release() if self.field == "kernel" else None
+        return Result(reference, meta=StatMeta(release=release) if release else None)
 
     async def upload(self, request: RequestContext) -> Result:
         """Replace the file by the body."""

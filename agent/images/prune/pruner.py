@@ -30,6 +30,7 @@ from agent.images.prune.pruned_records import PrunedImage, PrunedRecords
 from agent.images.references.links import parent_of
 from agent.images.references.urls import UrlsInFiles
 from agent.images.references.use_marks import build_mark
+from agent.images.rollback.needs import list_rollback_needs
 from agent.images.usage.image_files import find_booted_by_file
 from agent.images.usage.service import UsageService
 from agent.images.usage.unused_rules import content_of, find_users, key_of
@@ -150,6 +151,7 @@ class Pruner:
             due = [image for image in due if image.uid not in reasons]
         younger = [image for image in report.unused if (image.unused_for or 0.0) < older_than]
         freed = await asyncio.to_thread(report.freed_by, due)
+        uids = {image.uid for image in due}
         return PruneResult(
             images=due,
             bytes=freed,
@@ -160,6 +162,7 @@ class Pruner:
             min_age=self._references.min_age,
             trash_ttl=self._live.config.files.trash_ttl,
             unasked=report.unasked,
+            rollbacks=[need for need in await list_rollback_needs(self._store) if need.image in uids],
         )
 
     async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str | None, dict[str, str]]:

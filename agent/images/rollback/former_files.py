@@ -11,7 +11,7 @@ import msgspec
 
 from agent.base.checksums import parse_checksum
 from agent.base.disks import Disks
-from agent.base.errors import AgentError, NotFound
+from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.unused.file_service import FileService
 from agent.files.wire import FileReferrer
@@ -68,6 +68,13 @@ class FormerFileFinder:
             return False
 
         return any(await asyncio.gather(*map(ask, self._list_others())))
+
+    async def read_kernel_release(self, filename: str, slot: str | None) -> str | None:
+        """Return the release of a kernel in the store or in this slot of the trash, if it is here and has one."""
+        with suppress(NotFound, Unavailable):
+            async with open_stored_file(self._disks, self._root, filename, slot) as stored:
+                return await stored.read_kernel_release()
+        return None
 
     async def _matches(self, file: FileReference, slot: str | None) -> bool:
         """Return whether the file in this slot of the trash, or without one in the store, has the expected content."""

@@ -39,6 +39,13 @@ def list_changed(before: Body, after: Body) -> list[str]:
     return [field for field in BOOT_FIELDS if _identify(before.get(field)) != _identify(after.get(field))]
 
 
+def list_former_files(body: Body, point: RollbackPoint) -> dict[str, Body]:
+    """Return the files that a rollback brings back to a boot configuration, by field."""
+    former = {**point.fields, "image": point.content}
+    changed = list_changed(body, point.fields)
+    return {field: former[field] for field in (*BOOT_FILE_FIELDS, "image") if field in changed and former[field]}
+
+
 def compute_digest(body: Body) -> str:
     """Return the `successor` for a boot configuration."""
     values = [_identify(body.get(field)) for field in BOOT_FIELDS]

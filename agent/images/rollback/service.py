@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.base.advice import Message, Text, ctl, operands
@@ -12,7 +12,7 @@ from agent.files.file_log import FileEventCause
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
 from agent.images.rollback.former_files import IN_STORE, FormerFileFinder
-from agent.images.rollback.points import BOOT_FILE_FIELDS, RollbackPoint, compute_digest, list_changed, read_point
+from agent.images.rollback.points import RollbackPoint, compute_digest, list_changed, list_former_files, read_point
 from agent.images.validation.change_reporter import ChangeReporter
 from agent.images.wire import FileReference, Rollback
 from agent.records.record import Kind, Record
@@ -49,17 +49,16 @@ class RollbackService:
         request.audit_fields["object"] = before.uid
         point = await self._read_point(before)
         changed = list_changed(before.body, point.fields)
-        files = {field: point.fields[field] for field in BOOT_FILE_FIELDS if field in changed and point.fields[field]}
         await self._check_image(before, point)
-        if "image" in changed and point.content:
-            files["image"] = point.content
         # Locate all files before any of them leaves the trash.
         slots: dict[str, str | None] = {}
-        for field, file in files.items():
+        for field, file in list_former_files(before.body, point).items():
             slots[file["filename"]] = await self._locate(before, field, file)
         trashed = {filename: slot for filename, slot in slots.items() if slot}
         former_values = {field: point.fields[field] for field in changed}
-        result = Rollback(before.uid, label(before), former_values, list(trashed))
+        kernels = [before.body.get("kernel"), point.fields["kernel"]] if "kernel" in changed else []
+        releases = await self._read_releases([kernel["filename"] for kernel in kernels if kernel], slots)
+        result = Rollback(before.uid, label(before), former_values, list(trashed), releases)
         if request.flag("dry_run"):
             return Result(result, revision=before.revision)
 
@@ -74,6 +73,12 @@ class RollbackService:
         after = await bootconfigs.patch(before.uid, result.fields, before.revision)
         meta = await self._reporter.describe(request, before, after)
         return Result(result, revision=after.revision, meta=meta)
+
+    async def _read_releases(self, kernels: Sequence[str], slots: Mapping[str, str | None]) -> dict[str, str]:
+        if len(set(kernels)) < len(kernels):  # One name, whose file can only be one of the two kernels.
+            return {}
+        releases = {name: await self._former.read_kernel_release(name, slots.get(name)) for name in kernels}
+        return {name: release for name, release in releases.items() if release}
 
     async def _read_point(self, bootconfig: Record) -> RollbackPoint:
         if bootconfig.body.get("frozen"):

@@ -15,6 +15,7 @@ from agent.files.wire import (
     MissingFile,
     MissingMeta,
     RemovalMeta,
+    RollbackNeed,
     StoredFile,
     TrashEntry,
     UnusedMeta,
@@ -98,11 +99,19 @@ class Restoration(Struct, frozen=True):
     other_copies: Sequence[TrashEntry]
 
 
+class DeletionPlan(Struct, frozen=True):
+    """What `empty-trash` would delete."""
+
+    files: Sequence[TrashEntry]
+    rollbacks: Sequence[RollbackNeed]
+
+
 class Deletion(Struct, frozen=True):
     """What `empty-trash` has done."""
 
     deleted: Sequence[TrashEntry]
     kept: Sequence[KeptFile]
+    rollbacks: Sequence[RollbackNeed]
 
 
 class Copies(Struct, frozen=True):

@@ -30,7 +30,7 @@ class RemovalAnswer:
         return {
             "removed": self._raw_files,
             "kept": self._raw_meta["kept"],
-            **select_details(self._raw_meta, "dangling"),
+            **select_details(self._raw_meta, "dangling", "rollbacks"),
         }
 
 
@@ -65,6 +65,7 @@ def _merge_removed(parts: Sequence[RemovalReply], raw_meta: dict[str, Any]) -> R
         "files": _add_up(parts, "files"),
         "bytes": _add_up(parts, "bytes"),
         "dangling": _concatenate(parts, "dangling"),
+        "rollbacks": _concatenate(parts, "rollbacks"),
     }
     return RemovalAnswer([file for part in parts for file in part.raw_data], raw_meta | removed)
 

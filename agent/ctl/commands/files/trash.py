@@ -8,7 +8,8 @@ from agent.ctl.client.api import ApiResponse, decode, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.files import trash_views as views
 from agent.ctl.commands.files.plan_requests import split_plan
-from agent.ctl.commands.files.results import Deletion, Restoration
+from agent.ctl.commands.files.results import Deletion, DeletionPlan, Restoration
+from agent.ctl.commands.files.search_answers import select_details
 from agent.ctl.commands.shared.confirmed_plan import accepts_plan, check_plan_not_grown
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import after_changes, degraded_if
@@ -18,15 +19,16 @@ from agent.files.wire import (
     EMPTY_TRASH_PLANNED,
     LIST_TRASH,
     RESTORE_FILES,
+    DeletionMeta,
     KeptFile,
     RestoreFilesRequest,
-    Totals,
+    RollbackNeed,
     TrashEntry,
     TrashMeta,
 )
 
 _TrashReply = ApiResponse[list[TrashEntry], TrashMeta]
-_DeletionReply = ApiResponse[list[TrashEntry], Totals]
+_DeletionReply = ApiResponse[list[TrashEntry], DeletionMeta]
 _EMPTY = "empty the trash"
 _ENTRY_KEYS = ("filename", "slot")
 
@@ -46,13 +48,14 @@ def restore(arguments: Arguments) -> Result[Restoration]:
     return Result(done, views.restored, json=as_json, exit_status=degraded_if(done.kept), changed=bool(done.restored))
 
 
-def empty_trash(arguments: Arguments) -> Result[list[TrashEntry]] | Result[Deletion]:
+def empty_trash(arguments: Arguments) -> Result[list[TrashEntry]] | Result[DeletionPlan] | Result[Deletion]:
     """Delete everything in the trash permanently. Degraded if an error keeps a file."""
     shown = _request_trash(arguments.agent)
     files = shown.data
     if not files:
         return Result(files, views.content, json={"removed": []}, changed=False)
-    plan = Result(files, views.deletion_plan, json={"removed": shown.raw_data})
+    as_json = {"removed": shown.raw_data} | select_details(shown.raw_meta, "rollbacks")
+    plan = Result(DeletionPlan(files, shown.meta.get("rollbacks", ())), views.deletion_plan, json=as_json)
     if arguments.dry_run:
         return plan
     arguments.display.confirm(_EMPTY, plan, word="empty")
@@ -79,9 +82,16 @@ def _delete_confirmed(arguments: Arguments, shown: _TrashReply) -> list[_Deletio
 def _merge_deletions(parts: Sequence[_DeletionReply]) -> Result[Deletion]:
     raw_deleted = [file for part in parts for file in part.raw_data]
     raw_kept = [file for part in parts for file in part.raw_kept]
-    done = Deletion(decode(raw_deleted, list[TrashEntry]), decode(raw_kept, list[KeptFile]))
+    raw_rollbacks = [need for part in parts for need in part.raw_meta.get("rollbacks", ())]
+    done = Deletion(
+        decode(raw_deleted, list[TrashEntry]),
+        decode(raw_kept, list[KeptFile]),
+        decode(raw_rollbacks, list[RollbackNeed]),
+    )
     as_json = {"removed": raw_deleted}
     if raw_kept:
         as_json["kept"] = raw_kept
+    if raw_rollbacks:
+        as_json["rollbacks"] = raw_rollbacks
     status = degraded_if(any(file.failed for file in done.kept))
     return Result(done, views.deleted, json=as_json, exit_status=status, changed=bool(done.deleted))

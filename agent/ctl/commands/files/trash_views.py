@@ -8,12 +8,14 @@ from collections.abc import Iterator, Sequence
 from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import file_line
-from agent.ctl.commands.files.results import Deletion, Restoration
+from agent.ctl.commands.files.results import Deletion, DeletionPlan, Restoration
+from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.display.blocks import Block, Table, age
 from agent.ctl.display.formats import format_count
 from agent.files.wire import TrashEntry
 
 _COLUMNS = ("file", "size", "removed")
+_ROLLBACK_FAILS = "After the deletion it fails, unless there is another copy, as on another head."
 
 
 def content(files: Sequence[TrashEntry]) -> Iterator[Block]:
@@ -45,9 +47,11 @@ def restored(done: Restoration) -> Iterator[Block]:
         yield f"The trash has further copies of {names}, in slot {slots}. To choose one, add --slot."
 
 
-def deletion_plan(files: Sequence[TrashEntry]) -> Iterator[Block]:
+def deletion_plan(plan: DeletionPlan) -> Iterator[Block]:
     """Render the files that would be deleted."""
+    files = plan.files
     yield Table(_COLUMNS, [_row(file) for file in files])
+    yield from format_rollback_needs(plan.rollbacks, _ROLLBACK_FAILS)
     yield f"{_format_sum(files)} would be removed permanently. They cannot be restored."
 
 
@@ -56,6 +60,7 @@ def deleted(done: Deletion) -> Iterator[Block]:
     yield f"Deleted permanently: {_format_sum(done.deleted)}."
     for file in done.kept:
         yield file_line(f"Not removed: {file.filename}", file.message)
+    yield from format_rollback_needs(done.rollbacks, _ROLLBACK_FAILS)
 
 
 def _row(file: TrashEntry) -> tuple[object, ...]:

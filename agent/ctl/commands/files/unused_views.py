@@ -13,6 +13,7 @@ from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line, format_dangling, format_kept, format_overruled
 from agent.ctl.commands.files.results import Removal, RemovalPlan, UnusedFiles
+from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM
 from agent.ctl.display.blocks import Block, Prose, Table, Variant, age
 from agent.ctl.display.formats import format_count
@@ -21,6 +22,7 @@ from agent.files.wire import StoredFile, UnusedMeta
 
 _MAX_UNFOLDED = 20
 """A removal names each file of a directory that has no more than these."""
+_ROLLBACK_USES_TRASH = "It works until the trash is emptied or expires."
 _DIRECTORIES_STAY = (
     "Empty directories stay, because they may be exports or mount points. "
     "So do links, and hidden files such as the .treeinfo of an install tree."
@@ -53,6 +55,7 @@ def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Bloc
     yield from format_kept(plan.meta, named=plan.are_named, directories=plan.directories)
     yield from format_dangling(plan.meta, "would lead")
     yield from format_overruled(plan.meta)
+    yield from format_rollback_needs(plan.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
     yield Message("{} would go to the trash of {}.", _format_total(plan.meta), plan.head_name)
     if plan.refusal:
         yield f"Without --force this is refused: {plan.refusal}"
@@ -68,6 +71,7 @@ def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
         yield f"Already gone: {format_count(gone, 'file')}."
     yield from format_kept(removal.meta, named=removal.are_named, directories=removal.directories)
     yield from format_dangling(removal.meta, "now lead")
+    yield from format_rollback_needs(removal.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
     if files:
         if removal.meta.get("directories"):
             yield _DIRECTORIES_STAY

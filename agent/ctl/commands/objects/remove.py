@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects import views
-from agent.ctl.commands.objects.file_sizes import FileSizes
+from agent.ctl.commands.objects.local_copies import LocalCopies
 from agent.ctl.commands.objects.lookup import find_bootconfigs, get_object
 from agent.ctl.commands.objects.records import BOOTCONFIG, ObjectKind, ReceivedObject, read_warnings
 from agent.ctl.commands.objects.results import PlannedRemoval, Removal, RemovedObject
@@ -40,7 +40,7 @@ def remove_objects(arguments: Arguments) -> AnyResult:
 def _plan_removal(arguments: Arguments, stored: ReceivedObject) -> PlannedRemoval:
     """Return the plan for one object. Raises CliError if it must stay."""
     stored.check_not_frozen(f"remove {stored.label}")
-    files = FileSizes(arguments.agent).complete(stored)
+    files = LocalCopies(arguments.agent).add_sizes(stored)
     boot_set = find_set(arguments.agent, stored)
     return PlannedRemoval(stored, list(files.values()), boot_set, _check_not_booted(arguments, stored))
 

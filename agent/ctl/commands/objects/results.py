@@ -19,6 +19,7 @@ class ObjectDetails(Struct, frozen=True, kw_only=True):
     stored: ReceivedObject
     files: Mapping[str, RecordedFile]
     """By field, with the sizes that the record lacks."""
+    kernel_release: str | None
     booted_by: list[str] | None
     """None for a boot configuration."""
     boot_set: SetHeads | None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.ctl.commands.objects import views
-from agent.ctl.commands.objects.file_sizes import FileSizes
+from agent.ctl.commands.objects.local_copies import LocalCopies
 from agent.ctl.commands.objects.lookup import find_bootconfigs, get_object, list_names
 from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ObjectKind
 from agent.ctl.commands.objects.results import ObjectDetails
@@ -21,16 +21,25 @@ def show_object(arguments: Arguments) -> Result[ObjectDetails]:
     booted_by = None
     if kind is not BOOTCONFIG:
         booted_by = find_bootconfigs(agent, stored)
-    files = FileSizes(agent).complete(stored)
+    copies = LocalCopies(agent)
+    files = copies.add_sizes(stored)
     boot_set = find_set(agent, stored)
     image_names = {}
     if stored.image_uid or stored.parent:
         image_names = list_names(agent, IMAGE)
-    details = ObjectDetails(stored=stored, files=files, booted_by=booted_by, boot_set=boot_set, image_names=image_names)
+    details = ObjectDetails(
+        stored=stored,
+        files=files,
+        kernel_release=copies.find_kernel_release(stored),
+        booted_by=booted_by,
+        boot_set=boot_set,
+        image_names=image_names,
+    )
     return Result(details, views.object_details, json=_to_json(details))
 
 
 def _to_json(details: ObjectDetails) -> Fields:
     if details.stored.kind is BOOTCONFIG:
-        return to_json_with_set(details.stored, details.boot_set)
+        release = {"kernel_release": details.kernel_release} if details.kernel_release else {}
+        return to_json_with_set(details.stored, details.boot_set) | release
     return {**details.stored.fields, "booted_by": details.booted_by}

@@ -41,7 +41,11 @@ _SUMMARIES = {
 
 def object_details(details: ObjectDetails) -> Iterator[Block]:
     """Render all fields of an object, in the order in which the agent sent them."""
-    rows = [row for name, value in _collect_fields(details).items() for row in _format_field(name, value)]
+    rows: list[tuple[str, str]] = []
+    for name, value in _collect_fields(details).items():
+        rows += _format_field(name, value)
+        if name == "kernel" and details.kernel_release:
+            rows.append(("  release", details.kernel_release))
     width = max(len(name) for name, _ in rows)
     for name, text in rows:
         label = f"{name:<{width}}  "

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.ctl.client.api import decode
 from agent.ctl.commands.objects.bootconfigs import views
 from agent.ctl.commands.objects.bootconfigs.results import BootconfigList, BootconfigSummary
-from agent.ctl.commands.objects.file_sizes import FileSizes
+from agent.ctl.commands.objects.local_copies import LocalCopies
 from agent.ctl.commands.objects.lookup import list_names, list_objects
 from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE
 from agent.ctl.commands.objects.rollout.boot_sets import find_sets, to_json_with_set
@@ -19,8 +19,8 @@ def list_bootconfigs(arguments: Arguments) -> Result[BootconfigList]:
     listed = list_objects(agent, BOOTCONFIG)
     image_names = list_names(agent, IMAGE)
     boot_sets = find_sets(agent, listed.objects)
-    sizes = FileSizes(agent)
-    bootconfigs = [decode(stored.fields | sizes.complete(stored), BootconfigSummary) for stored in listed.objects]
+    copies = LocalCopies(agent)
+    bootconfigs = [decode(stored.fields | copies.add_sizes(stored), BootconfigSummary) for stored in listed.objects]
     return Result(
         BootconfigList(bootconfigs, image_names, boot_sets, listed.platform_command),
         views.bootconfig_list,

@@ -41,6 +41,8 @@ class BootconfigRollback(Struct, frozen=True, kw_only=True):
     changed_fields: Sequence[str]
     restored: Sequence[str]
     """The files that come back from the trash."""
+    releases: Mapping[str, str]
+    """Those of the kernels, by filename."""
     image_names: Mapping[str, str]
     warnings: Sequence[Message]
     is_dry_run: bool

@@ -30,6 +30,7 @@ def roll_back(arguments: Arguments) -> Result[BootconfigRollback]:
         after=ReceivedObject(BOOTCONFIG, before.fields | answer.fields),
         changed_fields=list(answer.fields),
         restored=answer.restored,
+        releases=answer.releases,
         image_names=image_names,
         warnings=read_warnings(reply),
         is_dry_run=arguments.dry_run,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from agent.ctl.commands.objects.bootconfigs.results import BootconfigList, BootconfigRollback, BootconfigSummary
 from agent.ctl.commands.objects.formats import format_in_force, format_list_footer, format_size, format_warnings
@@ -44,8 +44,8 @@ def bootconfig_rollback(rollback: BootconfigRollback) -> Iterator[Block]:
     else:
         yield f"Rolled back {rollback.before.label}:"
     for field in rollback.changed_fields:
-        yield Verbatim(f"  {field:<9}  from {_format_value(rollback.before, field, rollback.image_names)}")
-        yield Verbatim(f"  {'':<9}  to   {_format_value(rollback.after, field, rollback.image_names)}")
+        yield Verbatim(f"  {field:<9}  from {_format_value(rollback.before, field, rollback)}")
+        yield Verbatim(f"  {'':<9}  to   {_format_value(rollback.after, field, rollback)}")
     verb = "It takes" if rollback.is_dry_run else "Took"
     for filename in rollback.restored:
         yield f"{verb} {filename} from the trash."
@@ -54,12 +54,14 @@ def bootconfig_rollback(rollback: BootconfigRollback) -> Iterator[Block]:
         yield from finished_rollout(rollback.rollout)
 
 
-def _format_value(bootconfig: ReceivedObject, field: str, image_names: Mapping[str, str]) -> str:
+def _format_value(bootconfig: ReceivedObject, field: str, rollback: BootconfigRollback) -> str:
     value = bootconfig.fields.get(field)
     if not value:
         return "-"
     if isinstance(value, dict):  # A file, also in a field that only a newer agent has.
-        return RecordedFile.of_field(value).filename
+        filename = RecordedFile.of_field(value).filename
+        release = rollback.releases.get(filename)
+        return f"{filename} ({release})" if release else filename
     if field == "image":
-        value = image_names.get(value, value)
+        value = rollback.image_names.get(value, value)
     return str(value)

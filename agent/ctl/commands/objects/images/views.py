@@ -8,6 +8,7 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.formatting import format_bytes, format_duration, join_some
 from agent.ctl.commands.objects.formats import format_size, recorded_time
 from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
+from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
 from agent.ctl.display.blocks import Block, Prose, Table, age
 from agent.ctl.display.formats import format_count
@@ -112,6 +113,7 @@ def prune_plan(plan: PruneResult) -> Iterator[Block]:
     yield _make_unused_table(plan.images)
     yield from _describe_kept("Kept", plan.kept)
     yield from format_unasked(plan.unasked)
+    yield from _describe_rollbacks(plan)
     if plan.younger:
         yield f"Not old enough: {format_count(plan.younger, 'unused image')}."
     if plan.images:
@@ -124,6 +126,7 @@ def prune_done(done: PruneResult) -> Iterator[Block]:
     """Render what a prune has deleted, how to undo it, and how to free the space."""
     yield from _describe_kept("Not pruned:", [image for image in done.kept if not image.gone])
     yield from format_unasked(done.unasked)
+    yield from _describe_rollbacks(done)
     if gone := sum(1 for image in done.kept if image.gone):
         yield f"Already gone: {format_count(gone, 'image')}."
     if not done.prune:
@@ -149,6 +152,11 @@ def prune_undone(undo: UndoResult) -> Iterator[Block]:
     if undo.missing:
         names = ", ".join(undo.missing)
         yield Message("Missing or corrupt on this head: {}. To see who has them: {}", names, ctl("status"))
+
+
+def _describe_rollbacks(result: PruneResult) -> Iterator[Block]:
+    names = {image.uid: _label(image) for image in result.images}
+    return format_rollback_needs(result.rollbacks, "After the prune it fails, unless you undo the prune.", names)
 
 
 def _format_total(result: PruneResult) -> str:
