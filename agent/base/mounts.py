@@ -74,7 +74,15 @@ def parse_mountinfo(content: bytes) -> list[list[str]]:
     """Return the fields of each mount in /proc/self/mountinfo (proc(5)). The fifth is the mount point."""
     # The kernel escapes only space, tab, newline and backslash. Other white space, such as CR, is a part of a name.
     rows = (line.split(b" ") for line in content.split(b"\n"))
-    return [[_unescape(field) for field in row] for row in rows if len(row) > 5]
+    return [[unescape_field(field) for field in row] for row in rows if len(row) > 5]
+
+
+def parse_fstab(content: bytes) -> Iterator[tuple[int, list[str]]]:
+    """Yield the fields of each entry of fstab(5), after the number of its line. The format has no quotes."""
+    for number, line in enumerate(content.split(b"\n"), start=1):
+        entry = line.removesuffix(b"\r").strip(b" \t")
+        if entry and not entry.startswith(b"#"):
+            yield number, [unescape_field(field) for field in re.split(rb"[ \t]+", entry)]
 
 
 def _read_mount_points(system: Path) -> set[Path]:
@@ -93,10 +101,7 @@ def _read_mount_points(system: Path) -> set[Path]:
 
 
 def _iter_fstab(system: Path) -> Iterator[MissingMount]:
-    for line in _read_table(system / "etc/fstab").split(b"\n"):
-        source, *rest = map(_unescape, re.split(rb"[ \t]+", line.removesuffix(b"\r").strip(b" \t")))
-        if source.startswith("#"):
-            continue
+    for _, (source, *rest) in parse_fstab(_read_table(system / "etc/fstab")):
         if rest and rest[0].startswith("/") and (point := Path(rest[0])) != Path(source):
             yield MissingMount(point, command("mount", point, root=True))
 
@@ -121,8 +126,8 @@ def _read_table(path: Path) -> bytes:
         return b""
 
 
-def _unescape(field: bytes) -> str:
-    """Decode a field of fstab or mountinfo, which have octal numbers for spaces and backslashes. A NUL ends it."""
+def unescape_field(field: bytes) -> str:
+    """Decode a field of fstab, exports or mountinfo, in which a space is an octal number. A NUL ends it."""
     unescaped = re.sub(rb"\\([0-3][0-7]{2})", lambda found: bytes([int(found[1], 8)]), field)
     return os.fsdecode(unescaped.partition(b"\0")[0])
 

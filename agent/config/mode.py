@@ -40,6 +40,8 @@ class Mode:
     """Why the agent restarts no service that has failed."""
     trusts_every_filesystem: bool = False
     """`files.min_age` also holds where a lease may not show every user of a file."""
+    etc: Path = Path("/etc")
+    """Has the fstab, the mount units and the exports that keep files of the store."""
     absent_parts: frozenset[str] = frozenset()
     """What this agent does not have, by the `check` of its findings. Neither the doctor nor GET /readyz misses it."""
     notes: Mapping[str, Text] = field(default_factory=dict)

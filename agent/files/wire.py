@@ -100,6 +100,7 @@ class UnreadText(Struct, frozen=True):
     """A text file that is needed and was not read. What it named at its last reading is kept."""
 
     filename: str
+    """Absolute for the head's own fstab, mount units and exports."""
     problem: str
     """`lost`, `empty`, `binary`, `unreadable`, `too-large` or `over-limit`."""
     head: str | None = None

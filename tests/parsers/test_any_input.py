@@ -45,6 +45,8 @@ from agent.ctl.host.host_findings import parse_units
 from agent.ctl.host.start_steps import StartStep, list_step_files
 from agent.doctor.support_data import redact_secrets
 from agent.files.platform import answers
+from agent.files.references.roots import host_formats
+from agent.files.references.roots.host_paths import StoreLocator
 from agent.heartbeat import message as heartbeat
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.log.journal_query import range_options
@@ -143,6 +145,12 @@ def find_mount(table, path):
     find_missing_mount(Path("/none/a/b"), system)
 
 
+def locate_host_paths(parse, content):
+    locator = StoreLocator(["/none/store"], content)
+    for _, path in parse(content):
+        locator.locate(path)
+
+
 def load_saved_state(path):
     """What is loaded must be usable."""
     saved = SavedStateFile(JsonStateFile(DISKS, path))
@@ -234,6 +242,17 @@ PARSERS = {
         ),
         *(Parser(partial(find_mount, table), (), table) for table in ("etc/fstab", "proc/self/mountinfo")),
         Parser(lambda path: host_names("a.b", path, path), (), "hosts"),
+    ),
+    "mounts and exports of the head": (
+        encoded(
+            lines(
+                *('"/none/store/a b"\\040 *(ro) \\', "[Mount]", "What=%S/../../none/store/%m%% \\", "# a"),
+                "2 1 8:1 /a /none rw - xfs b rw",
+            )
+        ),
+        Parser(partial(locate_host_paths, host_formats.iter_fstab_sources)),
+        Parser(partial(locate_host_paths, host_formats.iter_exports)),
+        Parser(partial(locate_host_paths, host_formats.iter_unit_sources)),
     ),
     "token file": (
         st.one_of(

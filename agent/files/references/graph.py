@@ -27,6 +27,8 @@ from agent.files.wire import FileReferrer
 
 TEXT_FILE = "text file"
 """`kind` of a root that is a text file which no object leads to, such as one that another head keeps."""
+HOST_FILE = "host file"
+"""`kind` of a root that is a line of this head's fstab, mount units or exports."""
 
 
 class Origin(Enum):
@@ -39,7 +41,7 @@ class Origin(Enum):
 
 @dataclass(eq=False, slots=True)
 class Source:
-    """A field of an object, or the text file at `path`."""
+    """A field of an object, the text file at `path`, or a line of `host_file`."""
 
     scan: Scan
     path: str = ""
@@ -48,7 +50,14 @@ class Source:
     origin: Origin = Origin.READ
     edges: list[Edge] = field(default_factory=list)
     is_in_small_tree: bool = False
-    """Only a small tree leads to it."""
+    """Only a small tree or a host file leads to it."""
+    host_file: str = ""
+    """An absolute path, such as `/etc/fstab`."""
+
+    @property
+    def file(self) -> str:
+        """The file to which the numbers of its lines refer. Empty for a field."""
+        return self.path or self.host_file
 
     @property
     def is_guess(self) -> bool:
@@ -148,7 +157,7 @@ class Graph:
 
     index: StoreIndex
     roots: dict[Source, FileReferrer] = field(default_factory=dict)
-    """The fields of the objects, and the text files that `[files] keep` matches on some head."""
+    """The fields of the objects, the lines of host files, and the texts that `[files] keep` matches on some head."""
     former_roots: dict[Source, Text] = field(default_factory=dict)
     """Names that count for a time only, each with the reason. They keep files, but restore none."""
     texts: dict[str, list[Source]] = field(default_factory=dict)

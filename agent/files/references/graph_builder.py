@@ -16,7 +16,7 @@ from agent.files.file_store import FileStore, ScanResult, TextUnreadable
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject
 from agent.files.paths import Links, escape_non_utf8
-from agent.files.references.graph import TEXT_FILE, Graph, Origin, Source
+from agent.files.references.graph import HOST_FILE, TEXT_FILE, Graph, Origin, Source
 from agent.files.references.links import KnownLinks
 from agent.files.references.match.edge import Match, Strength
 from agent.files.references.match.keep_patterns import KeepPatterns
@@ -25,6 +25,7 @@ from agent.files.references.match.scope import MAX_SMALL_TREE, Scope
 from agent.files.references.match.store_index import StoreIndex, name_of
 from agent.files.references.roots.configured import Protection, divide_kept, find_kept, find_unsearched, list_unmatched
 from agent.files.references.roots.fields import ObjectKey, key_of, scan_objects, scan_released, select_booted
+from agent.files.references.roots.host_files import HostReferences, list_host_roots
 from agent.files.references.texts.memory import KnownText, TextMemory
 from agent.files.references.texts.other_heads import Hosts
 from agent.files.references.texts.reader import Quota, TextCache, TextReader, Unread
@@ -52,6 +53,7 @@ class Inputs(NamedTuple):
     unsearched: KeepPatterns | None
     hosts: Hosts
     min_age: float
+    of_host: HostReferences
 
 
 class Built(NamedTuple):
@@ -99,12 +101,16 @@ class GraphBuilder:
         await self._follow_text_roots(walk, kept)
         await walk.follow_small_trees()
         await walk.follow_root_texts()
+        # After all other roots, so that the texts of an export use up none of their quotas.
+        host_roots = await asyncio.to_thread(list_host_roots, index, inputs.of_host.entries)
+        await walk.follow_host_roots(list(host_roots))
         await walk.read_checksum_lists()
         graph.roots |= await asyncio.to_thread(_list_small_tree_roots, graph, kept)
+        graph.roots |= host_roots
         if inputs.unsearched:
             known = [*graph.unsearched, *unscanned]
             graph.unmatched_unsearched = await asyncio.to_thread(list_unmatched, index, inputs.unsearched, known)
-        unread = list_unread(walk)
+        unread = [*inputs.of_host.unread, *list_unread(walk)]
         origins = await asyncio.to_thread(lambda: {path: self._find_origin(graph, path) for path in walk.unread})
 
         named, guessed = await asyncio.to_thread(_list_named_by_texts, graph, set(inputs.absent))
@@ -201,7 +207,7 @@ class GraphBuilder:
     def _find_origin(self, graph: Graph, path: str) -> object:
         mark = graph.marks.paths.get(path)
         root = mark.chain[0].source if mark else None
-        return root.scan if root and not root.path else self._live.config.files.keep
+        return root.scan if root and not root.file else self._live.config.files.keep
 
 
 def list_unread(walk: Walk) -> list[UnreadText]:
@@ -269,9 +275,9 @@ def _list_named_by_texts(graph: Graph, absent: Container[str]) -> tuple[set[str]
     named, guessed = set[str](), set[str]()
     for path, mark in graph.marks.paths.items():
         name = path if is_text(path) else quote(path, errors="surrogateescape")
-        if mark.source.path and path in graph.index.subdirectories:
+        if mark.source.file and path in graph.index.subdirectories:
             (guessed if mark.cause else named).add(name + DIRECTORY_SUFFIX)
-        elif mark.source.path and (path in absent or graph.index.files_named(path)):
+        elif mark.source.file and (path in absent or graph.index.files_named(path)):
             (guessed if mark.cause else named).add(name)
     return named, guessed
 
@@ -283,7 +289,8 @@ def _exists(index: StoreIndex, name: str) -> bool:
 
 def _list_own_texts(graph: Graph, shared: Iterable[Source], scope: Scope) -> list[KnownText]:
     """`shared` are the roots that all heads have. Another head cannot know what else leads to a text."""
-    own_roots = [root for root, referrer in graph.roots.items() if referrer.kind != TEXT_FILE]
+    # What a host file leads to is no root elsewhere: there, its guesses would become certain.
+    own_roots = [root for root, referrer in graph.roots.items() if referrer.kind not in (TEXT_FILE, HOST_FILE)]
     reached = graph.mark(own_roots).texts if graph.texts else {}
     private = reached.keys() - graph.mark(shared).texts.keys() if reached else set()
     # A head that lacks a root file system knows only these files of it, and reads them only as a small tree.

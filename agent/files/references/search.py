@@ -89,6 +89,17 @@ class ReferenceSearch:
                 guessed.setdefault(cause, []).extend(files)
         return unreferenced, guessed
 
+    def count_referenced(self, unreferenced: Collection[str]) -> int:
+        """Return the number of files to which a root leads, given those to which none does.
+
+        Host files do not count: an export is no sign that the agent has the right database.
+        """
+        others = [root for root in self.graph.roots if not root.host_file]
+        if len(others) == len(self.graph.roots):
+            return self.scan.file_count - len(unreferenced)
+        groups = self.graph.mark(others).group_files()
+        return self.scan.file_count - sum(len(files) for mark, files in groups if mark is None)
+
     def list_roots(self, objects: Iterable[StoredObject]) -> list[Source]:
         """Return the fields of some of the objects."""
         return [root for stored_object in objects for root in self.fields.get(key_of(stored_object), ())]

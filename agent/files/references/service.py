@@ -28,6 +28,7 @@ from agent.files.references.guard import SearchGuard
 from agent.files.references.links import MAX_FOLLOWED_LINKS, KnownLinks, LinkHistory, select_followed_links
 from agent.files.references.match.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.roots.configured import Protection, ScanFilter, list_spellings, match_files
+from agent.files.references.roots.host_files import HostFiles, HostReferences
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.texts.memory import KnownText, TextMemory, TextsAnswer
 from agent.files.references.texts.other_heads import Hosts, OtherHeads
@@ -58,6 +59,8 @@ class References:
         live: LiveConfig,
         clock: Clock,
         other_heads: OtherHeads | None = None,
+        *,
+        host_files: HostFiles | None = None,
     ) -> None:
         self._disks = disks
         self._sources = sources
@@ -66,6 +69,7 @@ class References:
         self._live = live
         self._clock = clock
         self._other_heads = other_heads
+        self._host_files = host_files
         self._memory = TextMemory(text_state, live)
         self._builder = GraphBuilder(store, self._memory, live, clock)
         self._lock = asyncio.Lock()
@@ -335,6 +339,7 @@ class References:
             unsearched,
             self.list_hosts(),
             self.min_age,
+            await self._host_files.read() if self._host_files else HostReferences(),
         )
         async with self._lock:
             built = await self._builder.build(inputs)

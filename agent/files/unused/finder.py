@@ -238,7 +238,7 @@ class UnusedFileFinder:
         unreferenced, guessed = await asyncio.to_thread(search.divide)
         result = SearchResult(search)
         result.scanned = search.scan.file_count
-        result.referenced = search.scan.file_count - len(unreferenced)
+        result.referenced = await asyncio.to_thread(search.count_referenced, unreferenced)
         result.skipped = [_describe_skipped(one, search) for one in search.scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)

@@ -88,7 +88,7 @@ def _find_guessed_path(graph: Graph, filename: str) -> str:
 def describe_file(graph: Graph, filename: str, cause: Mark, size: int | None = None) -> KeptFile:
     """Describe a file that a guess keeps."""
     kept = KeptFile(escape_non_utf8(filename), _explain(graph, cause), size)
-    if cause.source.path:
+    if cause.source.file:
         return kept
     field = graph.roots[cause.source]
     return replace(kept, kind=field.kind, uid=field.uid, name=field.name, field=field.field)
@@ -160,7 +160,7 @@ def _merge_descriptions(graph: Graph, guessed: Mapping[Mark, Sequence[str]]) -> 
 
 
 def _is_description(graph: Graph, source: Source) -> bool:
-    return not source.path and is_free_text(graph.roots[source].field)
+    return not source.file and is_free_text(graph.roots[source].field)
 
 
 def select_listed(groups: Mapping[Mark, Sequence[str]]) -> list[tuple[str, Mark]]:
@@ -183,8 +183,8 @@ def _select_measured(guessed: Mapping[Mark, Sequence[str]]) -> set[Mark]:
 
 
 def _place_of(graph: Graph, cause: Mark) -> str:
-    if cause.source.path:
-        return f"{escape_non_utf8(cause.source.path)}:{cause.line}"
+    if cause.source.file:
+        return f"{escape_non_utf8(cause.source.file)}:{cause.line}"
     field = graph.roots[cause.source]
     return f"the field {field.field} of {field.kind} {field.name or field.uid}"
 

@@ -20,9 +20,10 @@ ROOT = Path(__file__).parents[3]
 UID = "0123456789abcdef0123456789abcdef"
 TIMEOUT = 30.0
 _MAIN = """
+from pathlib import Path
 from agent.__main__ import main
 from agent.config.mode import Mode, SystemdAccess
-raise SystemExit(main(mode=Mode(owner={owner}, systemd=SystemdAccess.{systemd})))
+raise SystemExit(main(mode=Mode(owner={owner}, systemd=SystemdAccess.{systemd}, etc=Path("/nonexistent"))))
 """
 _OWNER = os.geteuid() or None
 PROGRAM = ("-c", _MAIN.format(owner=_OWNER, systemd="SYSTEM")) if _OWNER else ("-m", "agent")

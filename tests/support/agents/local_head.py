@@ -139,7 +139,8 @@ class LocalHead(AgentClient):
         self.listener = listener or socket.create_server((self.address, 0))
         listen = f"{self.address}:{self.listener.getsockname()[1]}"
         super().__init__(configure(directory / f"head{number}", settings, number=number, listen=listen))
-        self.live = LiveConfig(load(self.config, {}), Mode(owner=os.geteuid(), addresses=addresses))
+        mode = Mode(owner=os.geteuid(), addresses=addresses, etc=self.directory / "etc")
+        self.live = LiveConfig(load(self.config, {}), mode)
         self.clock = clock or SystemClock()
         self.beats: list[HeartbeatMessage] = []
         self.end = asyncio.Event()

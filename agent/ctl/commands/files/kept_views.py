@@ -11,7 +11,7 @@ from agent.ctl.commands.shared.unasked_heads import format_unasked
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
 from agent.ctl.display.formats import format_count
 from agent.files.paths import is_within
-from agent.files.wire import KeptFile, KeptGroup, OverruledReference, RemovalMeta, UnusedMeta
+from agent.files.wire import KeptFile, KeptGroup, OverruledReference, RemovalMeta, UnreadText, UnusedMeta
 
 _MAX_REASONS = 20
 """The most files, or directories, of which the reason is shown. The rest is a number."""
@@ -110,10 +110,18 @@ def _format_warnings(meta: UnusedMeta) -> Iterator[Line]:
     for pattern in meta.get("unmatched_unsearched", []):
         yield f"Warning: `{pattern}` of [files] unsearched matches no file."
     for text in meta.get("unread", [])[:_MAX_REASONS]:
-        where = _on_head(text.head)
-        reason = Message("the text file{} {}. Only the files that it last named are kept.", where, text.explanation)
-        yield file_line(f"Warning: {text.filename}", reason)
+        yield file_line(f"Warning: {text.filename}", _explain_unread(text))
     yield from format_unasked(meta.get("unasked", []))
+
+
+def _explain_unread(text: UnreadText) -> Message:
+    if text.filename.startswith("/"):
+        return Message(
+            "it {} by the agent, so files that it mounts or exports may look unused. Protect them with [files] keep.",
+            text.explanation,
+        )
+    where = _on_head(text.head)
+    return Message("the text file{} {}. Only the files that it last named are kept.", where, text.explanation)
 
 
 def _format_group(group: KeptGroup) -> Line:

@@ -1,0 +1,78 @@
+"""Finds the paths that fstab, a mount unit or a table of exports names, each with the number of its line. Pure."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+
+from agent.base.mounts import parse_fstab, unescape_field
+
+NumberedPaths = Iterator[tuple[int, str]]
+
+_EXPORT_TOKEN = re.compile(rb'#[^\n]*|\n|\\\n|(?:"[^"\n]*(?:(?<=\\)\n[^"\n]*){0,99}"?|(?!\\\n)[^\s"]){1,9999}')
+"""A comment, the end of a line, a continuation, or a word. A `#` within a word begins no comment.
+
+The bounds are beyond any real path. They limit the memory of a match.
+"""
+_QUOTED_CONTINUATION = re.compile(rb"\\\n[ \t]*")
+_SPECIFIER = re.compile(r"%([%a-zA-Z0-9])")
+_FIXED_SPECIFIERS = {"%": "%", "C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t": "/run"}
+"""Those of systemd.unit(5) that mean the same in every unit of the system."""
+
+
+def iter_fstab_sources(content: bytes) -> NumberedPaths:
+    """Yield the first field of each entry of fstab(5)."""
+    return ((number, fields[0]) for number, fields in parse_fstab(content))
+
+
+def iter_exports(content: bytes) -> NumberedPaths:
+    """Yield the directory of each entry of exports(5), as `support/nfs/xio.c` of nfs-utils reads it.
+
+    An open quote ends with its line here, so that a typing error hides no later export.
+    """
+    number = 1
+    is_first = True
+    for found in _EXPORT_TOKEN.finditer(content):
+        token = found[0]
+        if token == b"\n":
+            is_first = True
+        elif is_first and token != b"\\\n" and not token.startswith(b"#"):
+            is_first = False
+            yield number, unescape_field(_QUOTED_CONTINUATION.sub(b" ", token).replace(b'"', b""))
+        number += token.count(b"\n")
+
+
+def iter_unit_sources(content: bytes) -> NumberedPaths:
+    """Yield each `What=` of a mount unit or its drop-in. systemd takes quotes and backslashes in it literally."""
+    section = ""
+    for number, line in _iter_unit_lines(content):
+        key, _, value = line.partition("=")
+        if line.startswith("["):
+            section = line
+        elif section == "[Mount]" and key.rstrip(" \t") == "What":
+            yield number, _expand_specifiers(value.lstrip(" \t"))
+
+
+def _iter_unit_lines(content: bytes) -> Iterator[tuple[int, str]]:
+    """Join continued lines as systemd.syntax(7) says, and leave out the comments, also those in between."""
+    parts: list[bytes] = []
+    first = 0
+    for number, line in enumerate([*content.splitlines(), b""], start=1):
+        if line.lstrip(b" \t").startswith((b"#", b";")):
+            continue
+        if not parts:
+            first = number
+        backslashes = len(line) - len(line.rstrip(b"\\"))
+        if backslashes % 2:
+            parts.append(line[:-1])
+        else:
+            yield first, os.fsdecode(b" ".join([*parts, line]).strip(b" \t"))
+            parts = []
+
+
+def _expand_specifiers(value: str) -> str:
+    """With any other specifier, such as `%m`, return the directory above it: the source is somewhere in there."""
+    expanded = _SPECIFIER.sub(lambda found: _FIXED_SPECIFIERS.get(found[1], "\0"), value)
+    known, unknown, _ = expanded.partition("\0")
+    return known.rpartition("/")[0] if unknown else known

@@ -1,0 +1,91 @@
+"""Tells which paths of this head lead into the store, also through symbolic links and bind mounts."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Sequence
+from functools import cache
+from typing import NamedTuple
+
+from agent.base.mounts import parse_mountinfo
+
+_LOCAL_TYPES = frozenset(("btrfs", "ext2", "ext3", "ext4", "overlay", "tmpfs", "xfs", "zfs"))
+"""On any other file system, a lookup may wait for a dead server for ever, or start an automount."""
+_MAX_LINKS = 40
+"""In one path, as for the kernel."""
+_MAX_PATH = 4096
+
+
+class _Mount(NamedTuple):
+    """`root` is the directory of the device's file system that is mounted. Paths have no final slash: `/` is empty."""
+
+    point: str
+    device: str
+    root: str
+    type: str
+
+
+class StoreLocator:
+    """`store_paths` are the absolute paths of the store, the one without links last. `mountinfo` is that of proc(5)."""
+
+    def __init__(self, store_paths: Sequence[str], mountinfo: bytes) -> None:
+        self._store_paths = [path.rstrip("/") for path in store_paths]
+        self._mounts = {"": _Mount("", "", "", "")}
+        for _, _, device, root, point, *rest in parse_mountinfo(mountinfo):
+            kind = rest[rest.index("-") + 1] if "-" in rest[:-1] else ""
+            self._mounts[point.rstrip("/")] = _Mount(point.rstrip("/"), device, root.rstrip("/"), kind)
+        self._store_device, self._store_on_device = self._place_on_device(self._store_paths[-1])
+        self._read_link = cache(self._read_local_link)
+
+    def locate(self, path: str) -> str | None:
+        """Return a path relative to the store, which is empty for the store itself. None if it leads elsewhere. Blocks.
+
+        The path need not exist. The links in the store are not followed: the search knows them.
+        """
+        if not path.startswith("/") or len(path) > _MAX_PATH:
+            return None
+        pending = path.split("/")[::-1]
+        place = ""
+        links = 0
+        while pending and links <= _MAX_LINKS:
+            part = pending.pop()
+            if part == "..":
+                place = place.rpartition("/")[0]
+            elif part not in ("", "."):
+                step = f"{place}/{part}"
+                if target := self._read_link(step):
+                    links += 1
+                    pending += target.split("/")[::-1]
+                    place = "" if target.startswith("/") else place
+                else:
+                    place = step
+        return None if links > _MAX_LINKS else self._relative_to_store(place)
+
+    def _read_local_link(self, path: str) -> str | None:
+        if path in self._mounts or self._relative_to_store(posixpath.dirname(path)) is not None:
+            return None
+        mount = self._find_mount(path)
+        if mount.point and mount.type not in _LOCAL_TYPES and mount.device != self._store_device:
+            return None
+        try:
+            return os.readlink(path)
+        except OSError:  # Most often it is no link. An error of another disk hides no file of the store.
+            return None
+
+    def _relative_to_store(self, path: str) -> str | None:
+        device, on_device = self._place_on_device(path)
+        pairs = [(path, top) for top in self._store_paths]
+        if device == self._store_device:
+            pairs.append((on_device, self._store_on_device))
+        return next((inner[len(top) + 1 :] for inner, top in pairs if f"{inner}/".startswith(f"{top}/")), None)
+
+    def _place_on_device(self, path: str) -> tuple[str, str]:
+        """Return the device of a path, and its path there. Both are the same through each bind mount."""
+        mount = self._find_mount(path)
+        return mount.device, mount.root + path.removeprefix(mount.point)
+
+    def _find_mount(self, path: str) -> _Mount:
+        while path not in self._mounts:
+            path = path.rpartition("/")[0]
+        return self._mounts[path]
