@@ -8,9 +8,10 @@ import shlex
 
 import pytest
 
+from agent.files.references.match.scope import MAX_SMALL_TREE
 from tests.field.test_references import UNUSED, URL, boot, local
 from tests.support.ctl.terminal import on_screen
-from tests.support.machine.store_files import put
+from tests.support.machine.store_files import put, put_system
 
 __all__ = ["local"]
 
@@ -59,7 +60,7 @@ async def test_usage_divides_each_entry_and_gives_the_main_reason(local):
     parts = ("size", "needed", "guessed", "unused", "other")
     assert [el7[part] / KIB for part in parts] == [252, 0, 240, 0, 12]
     assert [iso[part] / KIB for part in parts] == [140, 40, 0, 80, 20]
-    assert (el7["reason"], iso["reason"]) == ('"el7" in menu.cfg:2', "bootconfig node")
+    assert (el7["reason"], iso["reason"]) == ('"el7" in menu.cfg:2', "bootconfig node through menu.cfg:1")
     assert el7["other_reason"] == iso["other_reason"] == "matches `rescue*` of files.keep"
 
 
@@ -209,3 +210,31 @@ async def test_a_recursive_removal_says_briefly_what_stays(local):
     assert done.returncode == 0
     assert all(part in said for part in ("Removed pub/old.iso", "menu.cfg:2", "bootconfig node", "1101 files"))
     assert len(said.splitlines()) < 10
+
+
+@pytest.mark.parametrize("cmdline", ["root=nfs:10.0.0.1:/chroots/compute", "nfsroot=10.0.0.9:/export/compute"])
+async def test_a_retired_root_is_explained_by_the_script_that_names_it(local, cmdline):
+    put_system(local.store / "chroots/compute")
+    for number in range(MAX_SMALL_TREE + 1):
+        put(local.store, f"chroots/compute/usr/lib/lib{number}.so", b"")
+    put(local.store, "chroots/compute/usr/local/sbin/report.sh", "#!/bin/sh\ncurl http://10.0.0.1/chroots/\n")
+    put_sized(local, "chroots/retired/rootfs.img", 400)
+    await boot(local, cmdline)
+    place = "chroots/compute/usr/local/sbin/report.sh:2"
+
+    retired, _ = (await usage(local, "chroots"))["entries"]
+    kept = (await local.answer("GET", UNUSED))["meta"]["kept"]
+
+    assert retired["reason"].endswith(place)
+    assert next(file["reason"] for file in kept if "retired" in file["filename"]).endswith(place)
+    if cmdline.startswith("root="):  # Otherwise one guess keeps all of `chroots`.
+        assert (await usage(local, "."))["entries"][0]["reason"].endswith(place)
+
+
+async def test_an_old_release_is_explained_by_the_line_of_the_base_url(local):
+    put_sized(local, "releases/9.3/vmlinuz", 40)
+    put_sized(local, "releases/9.4/vmlinuz", 8)
+    await boot_menu(local, f"#!ipxe\nset base {URL}/releases\nkernel ${{base}}/9.4/vmlinuz\n")
+
+    assert re.search(r"9\.3/ .* bootconfig node through menu\.cfg:2", await screen(local, "files", "usage", "releases"))
+    assert "through menu.cfg:2" in await screen(local, "files", "rm", "--recursive", "--dry-run", "releases/9.3")

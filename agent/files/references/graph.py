@@ -90,11 +90,6 @@ class Mark:
         """The number of guesses on the way from the root."""
         return sum(mark.is_guess for mark in self.chain)
 
-    def trace_out_of(self, directory: str) -> Mark:
-        """Return this guess, or if its text is in a directory, the earlier guess that leads there."""
-        earlier = self.before and self.before.cause
-        return earlier.trace_out_of(directory) if earlier and is_within(self.source.path, directory) else self
-
 
 class Marks:
     """The best way to each path from some roots."""
@@ -121,8 +116,30 @@ class Marks:
         if cause is None or cause.before is None or cause.before.cause is None:
             return cause
         above = ((path, self.paths[path].cause) for path in iter_parents(filename) if path and path in self.paths)
-        causes = [cause, *(guess.trace_out_of(path) for path, guess in above if guess)]
-        return min(causes, key=attrgetter("guess_count"))
+        causes = [
+            guess if self._is_in_neighbor(guess.source.path, filename, path) else self.trace_out_of(guess, path)
+            for path, guess in above
+            if guess
+        ]
+        return min([cause, *causes], key=attrgetter("guess_count"))
+
+    def trace_out_of(self, guess: Mark, directory: str) -> Mark:
+        """Return a guess, or if its text is in a directory, the earlier guess that leads there.
+
+        A text that is needed for certain explains its guesses itself: no earlier word can be changed.
+        """
+        while (earlier := guess.before and guess.before.cause) and is_within(guess.source.path, directory):
+            if (own := self.find(guess.source.path)) and own.cause is None:
+                break
+            guess = earlier
+        return guess
+
+    def _is_in_neighbor(self, text: str, filename: str, directory: str) -> bool:
+        """Return whether a text is in a tree beside a file, which a word from outside of `directory` names."""
+        if not is_within(text, directory):
+            return False
+        trees = (path for path in iter_parents(text) if path in self.paths and not is_within(filename, path))
+        return any(not is_within(self.paths[tree].source.path, directory) for tree in trees)
 
     def group_files(self, top: str = "") -> Iterator[tuple[Mark | None, Sequence[str]]]:
         """Yield the files below `top` with their marks. Those of a directory come together, if it decides for all."""

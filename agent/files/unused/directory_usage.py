@@ -110,7 +110,8 @@ def _group_referenced(
         if mark is None:
             continue
         if cause := graph.marks.find_cause(files[0], mark):
-            guessed.setdefault(keeper_of(cause.trace_out_of(tally.entry_of(files[0]))), []).extend(files)
+            outer = graph.marks.trace_out_of(cause, tally.entry_of(files[0]))
+            guessed.setdefault(keeper_of(outer), []).extend(files)
         else:
             for path in files:
                 needed.setdefault(keeper_of(mark, is_of_unused_image=path in image_files), []).append(path)

@@ -195,9 +195,13 @@ def _explain(graph: Graph, cause: Mark) -> str:
 
 
 def name_root(graph: Graph, mark: Mark) -> str:
-    """Return the object at which the way to a mark begins, such as `bootconfig install`."""
+    """Return the object at which the way to a mark begins, such as `bootconfig install`, and the last text's line."""
     root = graph.root_of(mark)
-    return f"{root.kind} {root.name or root.uid}"
+    name = f"{root.kind} {root.name or root.uid}"
+    if not mark.source.path:
+        return name
+    where = " on another head" if mark.source.head else ""
+    return f"{name} through {_place_of(graph, mark)}{where}"
 
 
 def name_guess(graph: Graph, cause: Mark) -> str:
