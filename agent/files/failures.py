@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, islice
 from typing import Literal, NamedTuple
@@ -93,9 +93,13 @@ class FileFailures:
     def retain_unused(self, unused: Iterable[FileStat]) -> None:
         """Forget the failed removals of all other files: they are needed again."""
         if failed := {failure.filename for failure in self._known.in_store}:
-            failed = failed.intersection(file.filename for file in unused)
-            self._known.in_store = [failure for failure in self._known.in_store if failure.filename in failed]
-            self._saver.changed.set()
+            self._keep_only(failed.intersection(file.filename for file in unused))
+
+    def forget(self, files: Iterable[FileStat]) -> None:
+        """Forget the failed removals of these files."""
+        if failed := {failure.filename for failure in self._known.in_store}:
+            failed.difference_update(file.filename for file in files)
+            self._keep_only(failed)
 
     async def list_lasting(self, trash: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the reasons by filename, given the present `trash`. Raises Unavailable."""
@@ -103,7 +107,14 @@ class FileFailures:
         if failures := self._known.in_store:
             files = await self._store.stat_files(sorted({failure.filename for failure in failures}))
             lasting |= _select_lasting(failures, files)
+            # A stored reason may advise a chmod, which is safe only while nothing needs a file below the directory.
+            denials = {file.filename: file.obstacle.denial for file in files if file.obstacle}
+            lasting |= {name: denial.text for name, denial in denials.items() if denial and name in lasting}
         return lasting
+
+    def _keep_only(self, filenames: Container[str]) -> None:
+        self._known.in_store = [failure for failure in self._known.in_store if failure.filename in filenames]
+        self._saver.changed.set()
 
 
 def _describe(errors: Iterable[tuple[FileStat | TrashedFile, Text]]) -> list[_Failure]:

@@ -17,12 +17,33 @@ _MIN_TIMESTAMP = datetime(1, 1, 1, tzinfo=UTC).timestamp()
 _MAX_TIMESTAMP = datetime(9999, 12, 31, tzinfo=UTC).timestamp()
 
 
+class DenialKind(Enum):
+    """What the site has closed to the agent."""
+
+    DIRECTORY = auto()
+    """The mode of the file's directory forbids the move."""
+    ATTRIBUTE = auto()
+    """Its directory is immutable or append-only."""
+    FILE = auto()
+    """The agent may not read the file, so it cannot tell whether a process uses it."""
+
+
+class Denial(Struct, frozen=True):
+    """A permission that protects a file below the top of the store. `text` advises no other mode."""
+
+    kind: DenialKind
+    text: Text
+
+
 class Obstacle(Struct, frozen=True):
     """Why the agent cannot read or move a file. `text` continues a sentence that begins with the filename."""
 
     text: Text
     is_error: bool = False
     """An error or a missing right is in the way. False if the file is needed, protected, changed or gone."""
+    denial: Denial | None = None
+    """If set, this is an error only for a removal that names the file, or a directory above it."""
+    is_io_error: bool = False
 
     @classmethod
     def error(cls, text: Text) -> Obstacle:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from agent.base.advice import Text
+from agent.base.advice import Command, Text
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
@@ -80,6 +80,8 @@ class ScanResult:
     """All symbolic links, and the names that lead into skipped directories."""
     denied: list[str] = field(default_factory=list)
     """The skipped directories that the agent has no permission to read."""
+    mounts: Set[str] = frozenset()
+    """The paths at which something is mounted, also in hidden and skipped directories."""
 
 
 class PathStatus(Struct, frozen=True):
@@ -171,6 +173,10 @@ class FileStore(Protocol):
 
     async def describe_files(self, filenames: Sequence[str]) -> list[FileContent]:
         """Describe each file, also one that is in use. A file that cannot be read has the kind `other`."""
+        ...
+
+    async def access_command(self, directories: Sequence[str]) -> Command:
+        """Return the command with which root lets the agent write to these directories, and to all below them."""
         ...
 
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:

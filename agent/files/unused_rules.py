@@ -22,8 +22,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from agent.base.advice import Text
 from agent.files.file_entries import FileStat
 from agent.files.objects.links import NOUNS, Link, label
@@ -65,6 +63,11 @@ def keep_reason(file: FileStat, now: int, min_age: float) -> Text | None:
         return "is on another file system than the store, where the agent cannot see whether it is in use"
     if file.obstacle:
         return file.obstacle.text
+    return age_reason(file, now, min_age)
+
+
+def age_reason(file: FileStat, now: int, min_age: float) -> str | None:
+    """Return why a file or a directory is too young, or None. The arguments are those of `keep_reason`."""
     changed = max(file.ctime, file.mtime if file.mtime <= now else 0)
     age = (now - changed) / _NS_PER_SECOND
     if age < 0:
@@ -72,11 +75,6 @@ def keep_reason(file: FileStat, now: int, min_age: float) -> Text | None:
     if age < min_age:
         return f"is only {int(age)} s old: files.min_age is {min_age:g} s"
     return None
-
-
-def is_only_blocked(file: FileStat, now: int, min_age: float) -> bool:
-    """Return whether `keep_reason` has no other reason than that the agent cannot move the file."""
-    return file.obstacle is not None and keep_reason(replace(file, obstacle=None), now, min_age) is None
 
 
 def untraced_reason(filename: str, kind: str, untraced: Sequence[Link]) -> str | None:

@@ -43,6 +43,8 @@ class KeptFile(Struct, frozen=True):
     """True if an error keeps the file. Absent if it is needed, young or protected."""
     gone: bool | UnsetType = UNSET
     """True for a file of a `plan` that is no longer in the store, as after another removal."""
+    unwritable: bool | UnsetType = UNSET
+    """True if the file counts in one of the trees of `meta.unwritable`."""
 
     @classmethod
     def of(cls, filename: str, reason: Text, size: int | None = None, *, failed: bool = False) -> KeptFile:
@@ -75,6 +77,14 @@ class KeptGroup(Struct, frozen=True):
     """`first` or its directory, if `overrule` would remove it. Only the largest groups are tested."""
     largest: str | UnsetType | None = UNSET
     """The largest file. Null if the files are too many to measure."""
+
+
+class UnwritableTree(Struct, frozen=True):
+    """The unreferenced files below `directory` that are in directories to which the agent may not write."""
+
+    directory: str
+    files: int
+    bytes: int
 
 
 class OverruledReference(Struct, frozen=True):
@@ -136,6 +146,10 @@ class UsageEntry(Struct, frozen=True, kw_only=True):
     """The main reason why files stay. Null if all are unused."""
     other_reason: str | None
     """The main reason of `other`."""
+    unwritable: int = 0
+    """The part of `other` that only directories keep to which the agent may not write."""
+    freed: int | None = None
+    """What the disk gets back for the unused files. A file counts if all its hard links are in this entry."""
 
 
 class DirectoryUsage(Struct, frozen=True, kw_only=True):
@@ -289,6 +303,8 @@ class UnusedMeta(Totals):
     """The links to the files in `data`."""
     directories: NotRequired[list[str]]
     """The highest directories whose files are all in `data`."""
+    unwritable: NotRequired[list[UnwritableTree]]
+    """At most 1000, the largest first."""
 
 
 class RemovalMeta(UnusedMeta, DeletionMeta):
@@ -298,6 +314,8 @@ class RemovalMeta(UnusedMeta, DeletionMeta):
     overruled: NotRequired[list[OverruledReference]]
     """With `overrule`: the guesses that may mean these files. At most 1000, in which different words come first."""
     overruled_total: NotRequired[int]
+    access: NotRequired[list[KeptFile]]
+    """For named directories to which the agent may not write: the command that allows it, or why there is none."""
     gone_total: NotRequired[int]
     """How many of `kept_total` are `gone`, if any are."""
     max_plan_bytes: NotRequired[int]

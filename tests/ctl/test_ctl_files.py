@@ -12,7 +12,8 @@ from msgspec.structs import replace
 
 from agent.base import advice
 from agent.ctl.display.errors import ExitStatus
-from agent.files.wire import KeptFile, StoredFile, TrashEntry
+from agent.files.disk.permission_problems import tree_access_command
+from agent.files.wire import KeptFile, StoredFile, TrashEntry, UnwritableTree
 from tests.support.ctl.running import ONE, ctl, files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 from tests.support.ctl.terminal import on_screen
@@ -124,3 +125,35 @@ def test_the_command_in_the_reason_of_a_kept_file_has_its_own_line(tmp_path: Pat
     reason = advice.Message("is immutable. Run: {}", advice.command("chattr", "-i", "old."))
     with scripted(tmp_path, {"GET /head/files/unused": files([], [KeptFile.of("old.", reason)])}) as agent:
         assert on_screen(agent.socket, "files")[-1].strip() == "chattr -i old."
+
+
+def test_a_terminal_gets_one_line_for_an_unwritable_tree_and_a_pipe_its_rows(tmp_path: Path) -> None:
+    kept = [KeptFile(f"el7/{n}.rpm", "is in a closed directory", unwritable=True) for n in range(1000)]
+    trees = [UnwritableTree("iso", 1, 30 * 2**20), UnwritableTree("el7", 1040, 2**20)]
+    answer = files([], [KeptFile("new", "is young"), *kept], kept_total=1042, unwritable=trees)
+    with scripted(tmp_path, {"GET /head/files/unused": answer, PLAN: answer}) as agent:
+        for command in ("unused", "rm"):
+            assert [line for line in on_screen(agent.socket, "files", command) if line.startswith("Kept")] == [
+                "Kept 1 file below iso/, 30.0 MiB: not writable for the agent",
+                "Kept 1040 files below el7/, 1.0 MiB: not writable for the agent",
+                "Kept new:",
+            ]
+        assert "Kept el7/0.rpm: is in a closed directory" in ctl(agent.socket, "files", "unused").stdout
+
+
+@pytest.mark.parametrize("name", ["el7", "caf\udce9"])
+def test_the_command_for_a_tree_stays_on_one_line(tmp_path: Path, name: str) -> None:
+    grant = tree_access_command([f"/srv/store/{name}"], 0)
+    answer = files([], [], access=[KeptFile.of("el7", advice.Message("Run it: {}", grant))])
+    with scripted(tmp_path, {f"{REMOVAL}?dry_run=1&recursive=1": answer}) as agent:
+        assert str(grant) in map(str.strip, on_screen(agent.socket, "files", "rm", "--recursive", "el7"))
+
+
+def test_a_terminal_gets_the_trash_to_empty_by_directory(tmp_path: Path) -> None:
+    mirror = [replace(TRASHED, filename=f"mirrors/el7/{n % 2}/{n}.rpm") for n in range(30)]
+    answer = trash([*mirror, TRASHED, replace(TRASHED, filename="iso/y.iso")])
+    with scripted(tmp_path, {"GET /head/files/trash": answer}) as agent:
+        rows = on_screen(agent.socket, "files", "empty-trash", "--dry-run")[1:4]
+        piped = ctl(agent.socket, "files", "empty-trash", "--dry-run").stdout
+    assert [row.split("  ")[0] for row in rows] == ["mirrors/el7/ (30 files)", "x.iso", "iso/y.iso"]
+    assert ("60.0 KiB" in rows[0], piped.count(".rpm")) == (True, 30)

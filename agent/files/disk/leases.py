@@ -14,9 +14,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 
+from msgspec.structs import replace
+
 from agent.base.advice import command
-from agent.files.disk.permission_problems import attribute_problem, read_problem
-from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
+from agent.files.disk.permission_problems import UNREADABLE, attribute_problem, read_problem
+from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_io_error
 from agent.files.disk.syscalls import BTRFS, CIFS, EXT4, NFS, SMB2, TMPFS, XFS, read_attributes
 from agent.files.file_entries import FileStat, Obstacle
 
@@ -133,8 +135,9 @@ def _open_problem(store: StoreRoot, filename: str, err: OSError) -> Obstacle:
         with suppress(OSError):
             directory, name = store.open_parent(filename)
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
-            return read_problem(store.full_path(filename), status, store.group)
-    return Obstacle.error(f"cannot be opened: {err.strerror}")
+            problem = read_problem(store.full_path(filename), status, store.group)
+            return replace(problem, denial=UNREADABLE) if "/" in filename else problem
+    return Obstacle(f"cannot be opened: {err.strerror}", is_error=True, is_io_error=is_io_error(err))
 
 
 def is_unchanged(status: os.stat_result, file: FileStat) -> bool:

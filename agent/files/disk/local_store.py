@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from agent.base.advice import Message, command, ctl
+from agent.base.advice import Command, Message, command, ctl
 from agent.base.disk_usage import DiskUsage, read_disk_usage
 from agent.base.disks import Disks
 from agent.base.errors import Unavailable
@@ -33,7 +33,7 @@ from agent.files.disk.leases import (
     open_with_lease,
 )
 from agent.files.disk.overlays import find_overlays
-from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
+from agent.files.disk.permission_problems import read_problem, store_group, tree_access_command
 from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_below_root
 from agent.files.disk.symlinks import resolve_symlinks
@@ -97,7 +97,7 @@ class LocalFileStore:
         """Create spare slots and the reserve in the trash."""
 
         def work(store: StoreRoot) -> None:
-            if problem := MoveRights.for_directory(store.fd, store.path, store.group).problem:
+            if problem := store.top_problem:
                 raise Unavailable(Message("cannot remove files: {}", problem))
             with TrashDirectory(store) as trash:
                 trash.prepare()
@@ -190,6 +190,12 @@ class LocalFileStore:
     async def describe_files(self, filenames: Sequence[str]) -> list[FileContent]:
         """Open each file without a lease."""
         return await self._with_root(lambda store: [_describe_file(store, name) for name in filenames])
+
+    async def access_command(self, directories: Sequence[str]) -> Command:
+        """Return the command for the store's real path and its group."""
+        return await self._with_root(
+            lambda store: tree_access_command([store.full_path(path) for path in directories], store.group)
+        )
 
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Move each file to the trash under a lease."""
@@ -287,7 +293,7 @@ def _inspect_file(store: StoreRoot, file: FileStat) -> FileInspection:
     except FileNotMovable as err:
         return FileInspection(err.obstacle, OTHER_KIND)
     except OSError as err:
-        return FileInspection(Obstacle.error(f"cannot be read: {err.strerror}"), OTHER_KIND)
+        return FileInspection(Obstacle(f"cannot be read: {err.strerror}", is_error=True, is_io_error=True), OTHER_KIND)
 
 
 def _describe_file(store: StoreRoot, filename: str) -> FileContent:

@@ -8,13 +8,18 @@ from __future__ import annotations
 import grp
 import os
 import stat
+from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from agent.base.advice import Command, Message, command, ctl
 from agent.files.disk.syscalls import InodeAttributes, read_attributes
-from agent.files.file_entries import Obstacle
+from agent.files.file_entries import Denial, DenialKind, Obstacle
 from agent.files.paths import quoted_path
+
+UNREADABLE = Denial(DenialKind.FILE, "is not readable for the agent")
+_UNWRITABLE = Denial(DenialKind.DIRECTORY, "is in a directory that is not writable for the agent")
 
 
 def store_group(root: os.stat_result) -> int:
@@ -56,7 +61,9 @@ class MoveRights(Struct, frozen=True):
     def for_directory(cls, directory: int, path: str, group: int) -> MoveRights:
         """Check an open directory."""
         status = os.fstat(directory)
-        problem = attribute_problem(read_attributes(directory), path)
+        denial = None
+        if problem := attribute_problem(read_attributes(directory), path):
+            denial = Denial(DenialKind.ATTRIBUTE, Message("{} {}", quoted_path(path), problem))
         if problem is None and os.fstatvfs(directory).f_flag & os.ST_RDONLY:
             apply, findmnt = ctl("config", "apply", root=True), command("findmnt", "--target", path)
             problem = Obstacle(
@@ -67,15 +74,31 @@ class MoveRights(Struct, frozen=True):
             rights = "w" if status.st_mode & stat.S_ISGID else "ws"
             grant = _grant_command(rights, path, status, group)
             problem = Obstacle.with_command(f"is not writable for group {_group_name(group)}", grant)
+            denial = _UNWRITABLE
+        if problem:
+            problem = Obstacle(Message("{} {}", quoted_path(path), problem), is_error=True, denial=denial)
         only_own_files = bool(status.st_mode & stat.S_ISVTX) and os.geteuid() not in (0, status.st_uid)
-        return cls(path, problem and Obstacle.error(Message("{} {}", quoted_path(path), problem)), only_own_files)
+        return cls(path, problem, only_own_files)
 
     def problem_for_owner(self, owner: int) -> Obstacle | None:
         """Return why a file of this owner cannot be moved."""
         if self.problem is None and self.only_own_files and owner != os.geteuid():
             problem = Message("{} has the sticky bit, and the file belongs to another user", quoted_path(self.path))
-            return Obstacle.with_command(problem, command("chmod", "-t", self.path, root=True))
+            obstacle = Obstacle.with_command(problem, command("chmod", "-t", self.path, root=True))
+            return replace(obstacle, denial=_UNWRITABLE)
         return self.problem
+
+
+def tree_access_command(paths: Sequence[str], group: int) -> Command:
+    """Return the command that lets the group remove the files below these absolute paths.
+
+    It works bottom-up, so the group cannot swap a directory for a link while root is still below it. `-xdev` alone
+    would change a mount point. Without the sticky bit, all users could delete files in `tmp`, so they lose `w`.
+    """
+    select = ("-xdev", "-depth", "-type", "d", "!", "-exec", "mountpoint", "-q", "{}", ";")
+    chgrp = ("-exec", "chgrp", "-h", _group_name(group), "{}", ";")
+    chmod = ("-exec", "chmod", "g+rwx,o-wt", "{}", ";")
+    return command("find", *paths, *select, *chgrp, *chmod, root=True)
 
 
 def _group_name(group: int) -> str:

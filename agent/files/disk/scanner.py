@@ -63,7 +63,9 @@ class StoreScanner:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
         count = len(self._referenced) + len(self._unreferenced)
-        return ScanResult(self._unreferenced, count, self._skipped, self._referenced, self.symlinks, denied)
+        return ScanResult(
+            self._unreferenced, count, self._skipped, self._referenced, self.symlinks, denied, store.mounts
+        )
 
     def _scan_directory(self, store: StoreRoot, directory: str, shared: Mapping[str, str]) -> list[str]:
         """Scan the files of one directory. Return its subdirectories. Raises OSError if it cannot be read."""

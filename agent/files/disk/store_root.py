@@ -10,16 +10,19 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cached_property
 from itertools import accumulate
 from operator import attrgetter
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from msgspec.structs import replace
+
 from agent.base.mounts import parse_mountinfo
 from agent.files.disk.permission_problems import MoveRights, store_group
 from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attributes
-from agent.files.file_entries import FileStat
+from agent.files.file_entries import FileStat, Obstacle
 from agent.files.file_store import FileVersion, PathStatus
 
 _RESOLVE_ATTEMPTS = 3
@@ -145,8 +148,21 @@ class StoreRoot(OpenDirectory):
             is_regular=stat.S_ISREG(status.st_mode),
             on_other_filesystem=filename in self.mounts or status.st_dev != self._device,
             allocated=status.st_blocks * 512,
-            obstacle=self._move_rights.problem_for_owner(status.st_uid),
+            obstacle=self._find_obstacle(filename, status.st_uid),
         )
+
+    @cached_property
+    def top_problem(self) -> Obstacle | None:
+        """Why the agent cannot write to the top of the store. That is always an error."""
+        problem = MoveRights.for_directory(self.fd, self.path, self.group).problem
+        return problem and replace(problem, denial=None)
+
+    def _find_obstacle(self, filename: str, owner: int) -> Obstacle | None:
+        """Only below a writable top is a missing permission the site's choice."""
+        obstacle = self._move_rights.problem_for_owner(owner)
+        if obstacle is None or obstacle.denial is None:
+            return obstacle
+        return self.top_problem or (obstacle if "/" in filename else replace(obstacle, denial=None))
 
 
 def is_io_error(err: OSError) -> bool:

@@ -198,9 +198,9 @@ class TrashDirectory(OpenDirectory):
             else:
                 linked.setdefault((status.st_ino, status.st_nlink), []).append(file)
         for (_, link_count), names in linked.items():
-            # Space is free only when all names are gone. The first name has the whole size.
-            first = min(names, key=attrgetter("slot", "filename")) if len(names) == link_count else None
-            files += [file if file is first else replace(file, size=0) for file in names]
+            # Space is free only when all names are gone. A name that expires last has the whole size.
+            last = min(names, key=lambda file: (-file.deleted_at, file.slot, file.filename))
+            files += [file if file is last and len(names) == link_count else replace(file, size=0) for file in names]
         return sort_in_batches(files, attrgetter("deleted_at", "filename", "slot"))
 
     def _scan_files(self) -> Iterator[tuple[str, str, os.stat_result, int, SlotAccess]]:

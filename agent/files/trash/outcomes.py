@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
 from agent.files.file_entries import Obstacle, TrashedFile
 from agent.files.paths import escape_non_utf8
 from agent.files.wire import KeptFile
@@ -22,3 +27,9 @@ def to_results(outcomes: Outcomes) -> Results:
         else:
             kept.append(KeptFile.of(escape_non_utf8(file.filename), obstacle.text, failed=obstacle.is_error))
     return done, kept
+
+
+def count_freed(deleted: Sequence[TrashedFile], names: Mapping[int, int]) -> list[TrashedFile]:
+    """Give the size 0 to each file of which a hard link stays. `names` is their former number by inode."""
+    gone = Counter(file.inode for file in deleted)
+    return [file if gone[file.inode] == names[file.inode] else replace(file, size=0) for file in deleted]

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain
+
+from msgspec.structs import replace
 
 from agent.base.advice import Message, ctl
 from agent.base.errors import NotFound
@@ -15,7 +18,7 @@ from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.unused.finder import SearchResult, UnusedFileFinder, explain_protection
+from agent.files.unused.finder import SearchResult, UnusedFile, UnusedFileFinder, explain_protection
 from agent.files.unused.guessed_files import name_guess, name_root
 from agent.files.unused.usage_tally import MAX_ENTRIES, Keeper, UsageTally
 from agent.files.wire import DirectoryUsage
@@ -74,10 +77,11 @@ class DirectoryMeter:
             await asyncio.to_thread(tally.add, below)
 
         total, entries = await asyncio.to_thread(tally.describe)
+        freed, freed_in_all = await asyncio.to_thread(_count_freed, result.unused, top, tally)
         trash = [] if top else await self._store.list_trash()
         return DirectoryUsage(
-            total=total,
-            entries=entries,
+            total=replace(total, freed=freed_in_all),
+            entries=[replace(entry, freed=freed[entry.name]) for entry in entries],
             entries_total=tally.entry_count,
             has_unused_images=await asyncio.to_thread(any, (is_within(path, top) for path in image_files)),
             trash=sum(file.size for file in trash),
@@ -121,11 +125,31 @@ def _group_referenced(
 def _group_kept(result: SearchResult, top: str) -> _Groups:
     """A reason with a command stays in `files unused`: as plain text, the command would lose its head."""
     groups: _Groups = {}
+    otherwise_unused = {file.stat.filename for file in result.denied if file.needs_only_access}
     for file in result.kept:
         if is_within(path := unescape_non_utf8(file.filename), top):
             reason = "an obstacle, which the list of unused files explains" if file.command else file.reason
-            groups.setdefault(Keeper("other", reason), []).append(path)
+            if file.unwritable:
+                reason = "not writable for the agent"
+            groups.setdefault(Keeper("other", reason, path in otherwise_unused), []).append(path)
     return groups
+
+
+def _count_freed(unused: Sequence[UnusedFile], top: str, tally: UsageTally) -> tuple[Counter[str], int]:
+    """Return the bytes that the removal of each entry frees, and that of all. A file needs all its names for that."""
+    places: dict[int, set[str | None]] = {}
+    for file in (file.stat for file in unused if file.stat.link_count > 1):
+        entry = tally.entry_of(file.filename) if is_within(file.filename, top) else None
+        places.setdefault(file.inode, set()).add(entry)
+    by_entry = Counter[str]()
+    total = 0
+    for one in unused:
+        entries = places.get(one.stat.inode, ())
+        if is_within(one.stat.filename, top) and None not in entries:
+            total += one.stored_file.size
+            if len(entries) <= 1:
+                by_entry[escape_non_utf8(tally.entry_of(one.stat.filename))] += one.stored_file.size
+    return by_entry, total
 
 
 def _iter_files(groups: Mapping[Keeper, list[str]]) -> Iterable[tuple[str, Keeper]]:

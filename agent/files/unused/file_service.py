@@ -27,10 +27,18 @@ from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8
 from agent.files.references.service import References
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
+from agent.files.unused.access import AccessAdviser
 from agent.files.unused.directories import is_named
 from agent.files.unused.directory_usage import DirectoryMeter
 from agent.files.unused.disk_space import DiskSpace
-from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta
+from agent.files.unused.finder import (
+    SearchResult,
+    SearchTotals,
+    UnusedFile,
+    UnusedFileFinder,
+    result_meta,
+    select_unused,
+)
 from agent.files.unused.named_files import select_named
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile, RemovalMeta, StoredFile
@@ -73,6 +81,8 @@ class RemovalResult:
         if self.search.overruled.total:
             meta["overruled"] = list(self.search.overruled.listed)
             meta["overruled_total"] = self.search.overruled.total
+        if self.search.access:
+            meta["access"] = list(self.search.access)
         if gone := sum(1 for file in self.search.kept if file.gone):
             meta["gone_total"] = gone
         return meta
@@ -112,6 +122,7 @@ class FileService:
         self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
         self.failures = failures
         self.finder = UnusedFileFinder(store, references, live, clock, self.failures)
+        self._access = AccessAdviser(store, references, self.finder)
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)
         self.directories = DirectoryMeter(store, references, self.finder)
@@ -281,10 +292,13 @@ class FileService:
         """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
         is_wanted = None if filenames is None else partial(is_named, filenames)
         search = await self.finder.find(ask=True, is_wanted=is_wanted)
-        if filenames is not None:
+        if filenames is None:  # For this removal, permissions are no errors, so it ends the warning about them.
+            self.failures.forget(file.stat for file in search.denied)
+        else:
             search = await select_named(
                 self.finder, search, filenames, modified, overrule=overrule, recursive=recursive
             )
+            await self._access.explain(search, overrule=overrule)
         # Also in a dry run: the plan leaves these files out, so no later request names them.
         with caused_by(FileEventCause.REMOVAL):
             self.failures.report_removal(search.failed)
@@ -314,6 +328,9 @@ class FileService:
             raise type(err)(err.message, code=err.code, data=removal.removed) from err
         finally:
             self._trash_wakeup.set()  # After a failure, files may have to go back to their places.
+            if len(removal.removed) < len(search.unused):
+                moved = select_unused(search.unused, {file.filename for file in removal.removed})
+                removal.removed[:] = [file.stored_file for file in moved]
             self.removed.add(file.size for file in removal.removed)
             if removal.removed:
                 size = sum(file.size for file in removal.removed)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
@@ -20,7 +20,7 @@ from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
 from agent.files.failures import FailedRemoval, FileFailures
-from agent.files.file_entries import FileInspection, FileStat, TrashedFile, format_timestamp
+from agent.files.file_entries import FileInspection, FileStat, Obstacle, TrashedFile, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
@@ -29,10 +29,11 @@ from agent.files.references.match.store_index import iter_parents
 from agent.files.references.roots.configured import Protection
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
+from agent.files.unused.denied_files import DeniedFile, find_unwritable_trees
 from agent.files.unused.directories import list_whole_directories
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, OverruledReferences, describe_guessed
-from agent.files.unused_rules import hard_link_reason, is_only_blocked, keep_reason, untraced_reason, unused_reason
-from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
+from agent.files.unused_rules import age_reason, hard_link_reason, keep_reason, untraced_reason, unused_reason
+from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta, UnwritableTree
 
 log = structlog.get_logger()
 
@@ -58,6 +59,13 @@ class SearchResult:
     """Unreferenced files that are not unused, each with the reason."""
     failed: list[FailedRemoval] = field(default_factory=list)
     """Those of `kept` that only an error keeps."""
+    denied: list[DeniedFile] = field(default_factory=list)
+    """Those of `kept` that a permission protects."""
+    unwritable: Sequence[UnwritableTree] = ()
+    access: Sequence[KeptFile] = ()
+    """See `RemovalMeta`."""
+    named_directories: Set[str] = frozenset()
+    """The names in a removal that stand for the files below them."""
     skipped: list[KeptFile] = field(default_factory=list)
     """Directories that the agent did not scan, each with the reason."""
     scanned: int = 0
@@ -83,6 +91,15 @@ class SearchResult:
         if failed:
             self.failed.append(FailedRemoval(file, reason))
 
+    def keep_blocked(self, file: FileStat, obstacle: Obstacle, other_reason: Text | None) -> None:
+        """Add a file that the agent cannot move. With `other_reason`, it would stay anyway, so nothing has failed."""
+        if obstacle.denial:
+            denied = DeniedFile(file, obstacle.denial, obstacle.text, other_reason)
+            self.denied.append(denied)
+            self.kept.append(denied.describe())
+        else:
+            self.keep_file(file, obstacle.text, failed=obstacle.is_error and other_reason is None)
+
     def select_absent(self, filenames: set[str]) -> set[str]:
         """Return the files that are not in the store. One below a directory that was not scanned may still be there."""
         if not filenames:
@@ -104,7 +121,9 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
     targets = (file.filename for file in files if file.filename in links)
     dangling = [DanglingLink(escape_non_utf8(link), target) for target in targets for link in links[target]]
     # The limit of the list must not hide a failure, and files that are gone must not hide one that stays.
-    kept = sorted(kept, key=lambda file: (not file.failed, bool(file.gone)))
+    # Nor must an unwritable mirror: one of its files is enough to show that it has failed.
+    example = next((file for file in kept if file.unwritable and file.failed), None)
+    kept = sorted(kept, key=lambda one: (bool(one.unwritable) and one is not example, not one.failed, bool(one.gone)))
     meta: UnusedMeta = {
         "files": len(files),
         "bytes": sum(file.size for file in files),
@@ -117,6 +136,8 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
     }
     if search.guessed.groups:
         meta["kept_groups"] = list(search.guessed.groups)
+    if search.unwritable:
+        meta["unwritable"] = list(search.unwritable[:MAX_KEPT_LISTED])
     if search.references.unread:
         meta["unread"] = list(search.references.unread[:MAX_KEPT_LISTED])
     if search.references.unasked:
@@ -214,9 +235,9 @@ class UnusedFileFinder:
             result.duration = self._clock.monotonic() - started
             self.totals.add(result)
             if not result.is_partial:
-                self._failures.retain_unused(
-                    chain((file.stat for file in result.unused), (failure.file for failure in result.failed))
-                )
+                unused = (file.stat for file in result.unused)
+                denied = (file.stat for file in result.denied if file.other_reason is None)
+                self._failures.retain_unused(chain(unused, denied, (failure.file for failure in result.failed)))
             log.debug("File store scanned", unused=len(result.unused), scanned=result.scanned, took=result.duration)
             return result
 
@@ -225,6 +246,14 @@ class UnusedFileFinder:
         result = SearchResult(search)
         await self.classify(filenames, result)
         return result
+
+    async def list_changing(self, directories: Sequence[str]) -> set[str]:
+        """Return the directories that have changed within `min_age`."""
+        if not directories:
+            return set()
+        found = [status for batch in batches(directories) for status in await self._store.stat_files(batch)]
+        now = await self._store.filesystem_time()
+        return {status.filename for status in found if age_reason(status, now, self._references.min_age)}
 
     async def _search(self, is_wanted: IsWanted | None, *, ask: bool) -> SearchResult:
         self._progress = Progress(0, 0, "scan the store")
@@ -239,12 +268,14 @@ class UnusedFileFinder:
         result = SearchResult(search)
         result.scanned = search.scan.file_count
         result.referenced = await asyncio.to_thread(search.count_referenced, unreferenced)
-        result.skipped = [_describe_skipped(one, search) for one in search.scan.skipped]
+        changing = await self.list_changing(search.scan.denied)
+        result.skipped = [_describe_skipped(one, search, changing) for one in search.scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)
         selected = await self._select(unreferenced, is_wanted) if is_wanted else unreferenced
         result.is_partial = len(selected) < len(unreferenced)
         await self.classify(selected, result)
+        result.unwritable = await find_unwritable_trees(self._store, result.denied)
         result.guessed = await describe_guessed(
             self._store, search.graph, guessed, partial(self._list_removable, search)
         )
@@ -289,14 +320,18 @@ class UnusedFileFinder:
                     result.keep_file(file, was_referenced[file.filename])
                 elif protection := protected.get(file.filename):
                     result.keep_file(file, explain_protection(protection))
-                elif (reason := keep_reason(file, now, min_age)) and not is_only_blocked(file, now, min_age):
+                elif file.obstacle and not file.on_other_filesystem:
+                    if young := age_reason(file, now, min_age):
+                        result.keep_blocked(file, file.obstacle, young)
+                    else:
+                        closed.append(file)
+                elif reason := keep_reason(file, now, min_age):
                     result.keep_file(file, reason)
                 else:
                     closed.append(file)
             for file, inspection in zip(closed, await self._store.inspect_files(closed), strict=True):
-                if inspection.obstacle:
-                    obstacle = file.obstacle or inspection.obstacle
-                    result.keep_file(file, obstacle.text, failed=inspection.obstacle.is_error)
+                if inspection.obstacle and not inspection.obstacle.denial:
+                    _keep_uninspected(file, inspection.obstacle, result)
                 elif reason := untraced_reason(file.filename, inspection.kind, untraced):
                     result.keep_file(file, reason)
                 else:
@@ -307,9 +342,30 @@ class UnusedFileFinder:
         await asyncio.to_thread(_classify_candidates, candidates, overlays, trash, result)
 
 
+def select_unused(unused: Sequence[UnusedFile], filenames: Container[str]) -> list[UnusedFile]:
+    """Return those with these names. A file frees no space if one of its hard links is left out."""
+    left_out = (file.stat for file in unused if file.stored_file.filename not in filenames)
+    staying = {file.inode for file in left_out if file.link_count > 1}
+    return [
+        UnusedFile(file.stat, replace(file.stored_file, size=0)) if file.stat.inode in staying else file
+        for file in unused
+        if file.stored_file.filename in filenames
+    ]
+
+
 def explain_protection(protection: Protection) -> str:
     """Return the reason of a file that a key of `[files]` protects."""
     return f"matches `{protection.pattern}` of files.{protection.key}"
+
+
+def _keep_uninspected(file: FileStat, obstacle: Obstacle, result: SearchResult) -> None:
+    """Keep a file that is in use, or cannot be opened. In a protected directory, only an I/O error is a failure."""
+    if file.obstacle is None or obstacle.is_io_error:
+        result.keep_file(file, obstacle.text, failed=obstacle.is_error)
+    elif file.obstacle.denial:
+        result.keep_blocked(file, file.obstacle, obstacle.text)
+    else:
+        result.keep_file(file, file.obstacle.text, failed=obstacle.is_error)
 
 
 def _classify_candidates(
@@ -321,18 +377,20 @@ def _classify_candidates(
     """Apply the rules that compare files. A file that cannot be moved is a failure only if no rule keeps it."""
     names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
     names.update(file.inode for file in trash)
-    blocked = Counter(file.inode for file, _ in candidates if file.obstacle and file.filename not in overlays)
+    blocked = {file.inode: file for file, _ in candidates if file.obstacle and file.filename not in overlays}
     counted = set[int]()
     for file, inspection in candidates:
         checkpoint(file.filename)
         if reason := overlays.get(file.filename):
             result.keep_file(file, reason)
             continue
-        if file.obstacle:
-            is_unused = hard_link_reason(file, names[file.inode]) is None
-            result.keep_file(file, file.obstacle.text, failed=is_unused and file.obstacle.is_error)
+        reason = hard_link_reason(file, names[file.inode])
+        if obstacle := file.obstacle or inspection.obstacle:
+            result.keep_blocked(file, obstacle, reason)
             continue
-        if reason := hard_link_reason(file, names[file.inode] - blocked[file.inode]):
+        if reason is None and (other := blocked.get(file.inode)):
+            reason = f"has another name (hard link) that the agent cannot move: {escape_non_utf8(other.filename)}"
+        if reason:
             result.keep_file(file, reason)
             continue
         size = 0 if file.inode in counted else max(0, file.allocated - inspection.shared_bytes)
@@ -345,9 +403,14 @@ def _stored_file(file: FileStat, kind: str, size: int) -> StoredFile:
     return StoredFile(name, kind, size, format_timestamp(file.mtime), unused_reason(file.filename))
 
 
-def _describe_skipped(directory: KeptFile, search: ReferenceSearch) -> KeptFile:
-    """Advise no other permissions in a root file system: they would open its secrets on every node."""
+def _describe_skipped(directory: KeptFile, search: ReferenceSearch, changing: Set[str]) -> KeptFile:
+    """Advise no other permissions in a root file system: they would open its secrets on every node.
+
+    Nor during a transfer: rsync keeps a directory private until it is complete.
+    """
     filename = escape_non_utf8(directory.filename)
     if directory.filename in search.graph.private_directories:
         return KeptFile(filename, "is a private directory of a root file system")
+    if directory.filename in changing:
+        return KeptFile(filename, "is not readable for the agent, and has changed within files.min_age")
     return replace(directory, filename=filename)

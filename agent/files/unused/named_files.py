@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 
 from msgspec import UNSET, structs
 
@@ -16,7 +16,7 @@ from agent.files.references.graph import Graph, Mark
 from agent.files.references.match.store_index import iter_parents
 from agent.files.references.search import ReferenceSearch
 from agent.files.unused.directories import iter_files_below
-from agent.files.unused.finder import SearchResult, UnusedFileFinder
+from agent.files.unused.finder import SearchResult, UnusedFileFinder, select_unused
 from agent.files.unused.guessed_files import GuessedFiles, describe_file, describe_overruled, name_root, select_listed
 from agent.files.wire import KeptFile
 
@@ -54,11 +54,17 @@ async def select_named(
         removable = (file.stat.filename for file in trial.unused)
         advised = (_advise_overruling(describe_file(graph, name, causes[name])) for name in removable)
         search.kept += await asyncio.to_thread(list, advised)
-        search.kept += [structs.replace(file, failed=UNSET) for file in trial.kept]  # The guess keeps them anyway.
+        # The guess keeps them anyway.
+        search.kept += [structs.replace(file, failed=UNSET, unwritable=UNSET) for file in trial.kept]
     named = await asyncio.to_thread(_restrict_to_named, search, filenames, modified)
     await asyncio.to_thread(_add_referenced, named, referenced)
+    if overrule or recursive:
+        named.named_directories = directories
     if overrule:
-        guessed = (file.stat.filename for file in named.unused if file.stat.filename in causes)
+        # The administrator must see the guesses before a change of permissions, too.
+        denied = (file.stat for file in named.denied if file.other_reason is None)
+        files = chain((file.stat for file in named.unused), denied)
+        guessed = (file.filename for file in files if file.filename in causes)
         named.overruled = await asyncio.to_thread(describe_overruled, graph, guessed, directories)
     return named
 
@@ -102,14 +108,20 @@ async def _refuse_directories(finder: UnusedFileFinder, search: SearchResult, na
     """Name each option that would remove something below these directories."""
     parents = (parent for file in search.unused for parent in iter_parents(file.stored_file.filename))
     unused = await asyncio.to_thread(Counter[str], parents)
+    denied = (escape_non_utf8(file.stat.filename) for file in search.denied if file.needs_only_access)
+    unwritable = await asyncio.to_thread(set[str], chain.from_iterable(map(iter_parents, denied)))
     refused = []
     for name in sorted(names):
         steps = []
         if unused[name]:
             removal = ctl("files", "rm", "--recursive", *operands(name))
             steps.append(Message("to remove the unused files below it ({}), run `{}`", unused[name], removal))
+        elif name in unwritable:
+            removal = ctl("files", "rm", "--recursive", *operands(name))
+            steps.append(Message("it is not writable for the agent. To see what helps, run `{}`", removal))
         guessed = await asyncio.to_thread(_sample_guessed, search.references.graph, name)
-        if (await finder.try_overruling(search.references, guessed)).unused:
+        trial = await finder.try_overruling(search.references, guessed)
+        if trial.unused or any(file.needs_only_access for file in trial.denied):
             review = ctl("files", "rm", "--overrule", "--dry-run", *operands(name))
             steps.append(Message("to review the guesses that keep files below it, run `{}`", review))
         if not steps:
@@ -125,7 +137,7 @@ def _sample_guessed(graph: Graph, directory: str) -> list[str]:
 
 def _restrict_to_named(search: SearchResult, filenames: Collection[str], modified: Mapping[str, str]) -> SearchResult:
     """Return a result in which each of these files is unused, or kept with a reason."""
-    unused = []
+    selected = set[str]()
     kept = [file for file in search.kept if file.filename in filenames]
     for file in search.unused:
         name = file.stored_file.filename
@@ -133,8 +145,9 @@ def _restrict_to_named(search: SearchResult, filenames: Collection[str], modifie
         if modified.get(name, time) != time:
             kept.append(KeptFile(name, "has changed since the plan was made"))
         elif name in filenames:
-            unused.append(file)
-    others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
+            selected.add(name)
+    unused = select_unused(search.unused, selected)
+    others = set(filenames) - selected - {file.filename for file in kept}
     gone = search.select_absent(others & modified.keys())
     for name in sorted(others):
         if reason := _explain_refusal(search.references, name):
@@ -142,7 +155,8 @@ def _restrict_to_named(search: SearchResult, filenames: Collection[str], modifie
         else:
             kept.append(KeptFile(name, _NO_FILE, gone=name in gone or UNSET))
     failed = [failure for failure in search.failed if escape_non_utf8(failure.file.filename) in filenames]
-    return replace(search, unused=unused, kept=kept, failed=failed, guessed=GuessedFiles())
+    denied = [file for file in search.denied if escape_non_utf8(file.stat.filename) in filenames]
+    return replace(search, unused=unused, kept=kept, failed=failed, denied=denied, guessed=GuessedFiles())
 
 
 def _explain_refusal(references: ReferenceSearch, name: str) -> Text | None:

@@ -25,6 +25,8 @@ class Keeper(NamedTuple):
 
     share: Share
     reason: str | None = None
+    needs_only_access: bool = False
+    """The file would be unused if the agent could write to its directory."""
 
 
 class _Sum(Struct, gc=False):
@@ -48,6 +50,7 @@ class _Sum(Struct, gc=False):
             size=sum(shares.values()),
             reason=next((keeper.reason for keeper in ranked if keeper.reason), None),
             other_reason=next((keeper.reason for keeper in ranked if keeper.share == "other"), None),
+            unwritable=sum(size for keeper, size in self.sizes.items() if keeper.needs_only_access),
             **shares,
         )
 

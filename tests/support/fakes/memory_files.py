@@ -8,8 +8,10 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from itertools import count
 
+from agent.base.advice import Command
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
+from agent.files.disk.permission_problems import tree_access_command
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
@@ -198,6 +200,10 @@ class MemoryFiles:
         self._available()
         files = [self.files.get(name) or _File(b"", 0, 0, 0) for name in filenames]
         return [FileContent(file.kind, ((0, file.shared),) if file.shared else ()) for file in files]
+
+    async def access_command(self, directories: Sequence[str]) -> Command:
+        """For a store at /store."""
+        return tree_access_command([f"/store/{path}" for path in directories], 0)
 
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Check all, then move all that can go."""

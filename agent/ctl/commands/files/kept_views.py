@@ -11,7 +11,15 @@ from agent.ctl.commands.shared.unasked_heads import format_unasked
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
 from agent.ctl.display.formats import format_count
 from agent.files.paths import is_within
-from agent.files.wire import KeptFile, KeptGroup, OverruledReference, RemovalMeta, UnreadText, UnusedMeta
+from agent.files.wire import (
+    KeptFile,
+    KeptGroup,
+    OverruledReference,
+    RemovalMeta,
+    UnreadText,
+    UnusedMeta,
+    UnwritableTree,
+)
 
 _MAX_REASONS = 20
 """The most files, or directories, of which the reason is shown. The rest is a number."""
@@ -23,13 +31,24 @@ USAGE_HINT = Message("To see what takes the space, and what keeps it: {}", ctl("
 
 def format_kept(meta: UnusedMeta, *, named: bool = False, directories: Sequence[str] = ()) -> list[Line]:
     """Say why files stay, and what was not read. Every file that was `named` has its line."""
-    if directories:
-        lines = list(_summarize_directories(meta, directories))
-    elif named:
-        lines = [file_line(f"Not removed: {file.filename}", file.message) for file in meta["kept"]]
-    else:
-        lines = list(_summarize_kept(meta))
+    lines = _format_files(meta, named=named, directories=directories)
+    if trees := meta.get("unwritable"):  # A terminal gets a line for each tree, and a pipe its rows.
+        others = meta.copy()
+        others["kept"] = [file for file in meta["kept"] if not file.unwritable]
+        in_trees = sum(tree.files for tree in trees)
+        others["kept_total"] -= in_trees
+        folded = [*_format_trees(trees), *_format_files(others, named=named, directories=directories, folded=in_trees)]
+        lines = [*map(Variant, lines), Variant(None, *folded)]
     return [*lines, *_format_warnings(meta)]
+
+
+def format_access(meta: RemovalMeta) -> Iterator[Line]:
+    """Say how the agent gets access to the named directories, or why it should not."""
+    for advice in meta.get("access", []):
+        if advice.command and not advice.message.commands:  # Its path is not UTF-8. It must not be wrapped.
+            yield Variant(advice.reason, advice.reason.removesuffix(advice.command), Verbatim(advice.command))
+        else:
+            yield advice.message
 
 
 def format_dangling(meta: UnusedMeta, verb: str) -> Iterator[Line]:
@@ -67,8 +86,28 @@ def file_line(file: str, reason: Text = "") -> Line:
     return Variant(Message("{}: {}", file, reason), Verbatim(f"{file}:"), Labelled("  ", reason))
 
 
-def _summarize_directories(meta: UnusedMeta, names: Sequence[str]) -> Iterator[Line]:
-    """Give each file its line while they are few, and otherwise each of the first reasons."""
+def _format_files(meta: UnusedMeta, *, named: bool, directories: Sequence[str], folded: int = 0) -> list[Line]:
+    if directories:
+        return list(_summarize_directories(meta, directories, folded))
+    if named:
+        return [file_line(f"Not removed: {file.filename}", file.message) for file in meta["kept"]]
+    return list(_summarize_kept(meta))
+
+
+def _format_trees(trees: Sequence[UnwritableTree]) -> Iterator[Line]:
+    for tree in trees[:_MAX_REASONS]:
+        files = f"{format_count(tree.files, 'file')} below {tree.directory}/{_size_suffix(tree.bytes)}"
+        yield Verbatim(f"Kept {files}: not writable for the agent")
+    if rest := trees[_MAX_REASONS:]:
+        size = _size_suffix(sum(tree.bytes for tree in rest))
+        yield f"Kept {format_count(len(rest), 'smaller tree')}{size}: not writable for the agent"
+
+
+def _summarize_directories(meta: UnusedMeta, names: Sequence[str], folded: int) -> Iterator[Line]:
+    """Give each file its line while they are few, and otherwise each of the first reasons.
+
+    `folded` files are not in `meta`, because the line of a tree stands for them.
+    """
     limit = _MAX_REASONS + len(names)
     are_many = meta["kept_total"] > limit
     groups: dict[str, list[KeptFile]] = {}
@@ -80,7 +119,7 @@ def _summarize_directories(meta: UnusedMeta, names: Sequence[str]) -> Iterator[L
         others = " and others" if len(files) > 1 else ""
         yield file_line(f"Not removed: {files[0].filename}{others}", files[0].message)
     if are_many:
-        yield f"{format_count(meta['kept_total'], 'file')} stay in all. --json lists up to 1,000 of them."
+        yield f"{format_count(meta['kept_total'] + folded, 'file')} stay in all. --json lists up to 1,000 of them."
     tops = [normpath(name) for name in names if name]
     # The path of the store is not known here, so a name that is a path on this machine may mean any directory.
     has_paths = any(name.startswith(("/", "./", "../")) for name in names)

@@ -30,7 +30,7 @@ class RemovalAnswer:
         return {
             "removed": self._raw_files,
             "kept": self._raw_meta["kept"],
-            **select_details(self._raw_meta, "dangling", "rollbacks"),
+            **select_details(self._raw_meta, "dangling", "rollbacks", "unwritable", "access"),
         }
 
 
@@ -51,7 +51,13 @@ def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> Removal
         "gone_total": gone_total,
         "kept_groups": _concatenate([dry_run], "kept_groups"),
         "directories": _concatenate([dry_run], "directories"),
+        "unwritable": _concatenate([dry_run], "unwritable"),
+        "access": _concatenate([dry_run], "access"),
     }
+    if kept["access"]:  # The command covers directories for which a part would advise their own.
+        kept |= {"skipped": dry_run.raw_meta["skipped"]} | select_details(
+            dry_run.raw_meta, "overruled", "overruled_total"
+        )
     return _merge_removed(parts, parts[0].raw_meta | kept)
 
 

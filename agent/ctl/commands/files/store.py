@@ -34,7 +34,7 @@ def list_unused(arguments: Arguments) -> Result[UnusedFiles]:
         "unused": reply.raw_data,
         "kept": reply.raw_meta["kept"],
         "skipped": reply.raw_meta["skipped"],
-        **select_details(reply.raw_meta, "kept_groups", "unsearched"),
+        **select_details(reply.raw_meta, "kept_groups", "unsearched", "unwritable"),
     }
     return Result(unused, *unused_views.with_folding(unused_views.unused_files, unused.meta), json=as_json)
 

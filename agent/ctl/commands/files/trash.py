@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from agent.ctl.client.api import ApiResponse, decode, request
 from agent.ctl.client.connection import AgentEndpoint
@@ -55,7 +56,8 @@ def empty_trash(arguments: Arguments) -> Result[list[TrashEntry]] | Result[Delet
     if not files:
         return Result(files, views.content, json={"removed": []}, changed=False)
     as_json = {"removed": shown.raw_data} | select_details(shown.raw_meta, "rollbacks")
-    plan = Result(DeletionPlan(files, shown.meta.get("rollbacks", ())), views.deletion_plan, json=as_json)
+    planned = DeletionPlan(files, shown.meta.get("rollbacks", ()))
+    plan = Result(planned, views.deletion_plan, partial(views.deletion_plan, fold=True), json=as_json)
     if arguments.dry_run:
         return plan
     arguments.display.confirm(_EMPTY, plan, word="empty")

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from posixpath import commonpath, dirname
 
 from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import file_line
 from agent.ctl.commands.files.results import Deletion, DeletionPlan, Restoration
+from agent.ctl.commands.files.unused_views import MAX_UNFOLDED
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.display.blocks import Block, Table, age
 from agent.ctl.display.formats import format_count
@@ -47,10 +49,10 @@ def restored(done: Restoration) -> Iterator[Block]:
         yield f"The trash has further copies of {names}, in slot {slots}. To choose one, add --slot."
 
 
-def deletion_plan(plan: DeletionPlan) -> Iterator[Block]:
-    """Render the files that would be deleted."""
+def deletion_plan(plan: DeletionPlan, *, fold: bool = False) -> Iterator[Block]:
+    """Render the files that would be deleted. With `fold`, a directory with many of them takes one row."""
     files = plan.files
-    yield Table(_COLUMNS, [_row(file) for file in files])
+    yield Table(_COLUMNS, [_row(file) for file in (_fold(files) if fold else files)])
     yield from format_rollback_needs(plan.rollbacks, _ROLLBACK_FAILS)
     yield f"{_format_sum(files)} would be removed permanently. They cannot be restored."
 
@@ -61,6 +63,20 @@ def deleted(done: Deletion) -> Iterator[Block]:
     for file in done.kept:
         yield file_line(f"Not removed: {file.filename}", file.message)
     yield from format_rollback_needs(done.rollbacks, _ROLLBACK_FAILS)
+
+
+def _fold(files: Sequence[TrashEntry]) -> Iterator[TrashEntry]:
+    groups: dict[str, list[TrashEntry]] = {}
+    for file in files:
+        top, slash, _ = file.filename.partition("/")
+        groups.setdefault(top if slash else "", []).append(file)
+    for top, group in groups.items():
+        if not top or len(group) <= MAX_UNFOLDED:
+            yield from group
+            continue
+        directory = commonpath(list({dirname(file.filename) for file in group}))
+        name = f"{directory}/ ({format_count(len(group), 'file')})"
+        yield TrashEntry(name, "", sum(file.size for file in group), max(file.removed for file in group))
 
 
 def _row(file: TrashEntry) -> tuple[object, ...]:

@@ -11,7 +11,14 @@ from msgspec import UNSET
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
-from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line, format_dangling, format_kept, format_overruled
+from agent.ctl.commands.files.kept_views import (
+    USAGE_HINT,
+    file_line,
+    format_access,
+    format_dangling,
+    format_kept,
+    format_overruled,
+)
 from agent.ctl.commands.files.results import Removal, RemovalPlan, UnusedFiles
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM
@@ -20,7 +27,7 @@ from agent.ctl.display.formats import format_count
 from agent.ctl.display.result import View
 from agent.files.wire import StoredFile, UnusedMeta
 
-_MAX_UNFOLDED = 20
+MAX_UNFOLDED = 20
 """A removal names each file of a directory that has no more than these."""
 _ROLLBACK_USES_TRASH = "It works until the trash is emptied or expires."
 _DIRECTORIES_STAY = (
@@ -45,17 +52,19 @@ def unused_files(unused: UnusedFiles, folded: Sequence[str] = ()) -> Iterator[Bl
         yield "No file is unused."
     yield from format_kept(unused.meta)
     # An agent before 0.9.0 sends neither field, and cannot measure a directory.
-    if folded or any(group.largest is not UNSET for group in unused.meta.get("kept_groups", ())):
+    has_largest = any(group.largest is not UNSET for group in unused.meta.get("kept_groups", ()))
+    if folded or has_largest or unused.meta.get("unwritable"):
         yield Variant(None, USAGE_HINT)
 
 
 def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the files that would go to the trash, and the consequences."""
-    yield _file_table(_fold(plan.files, folded, _MAX_UNFOLDED))
+    yield _file_table(_fold(plan.files, folded, MAX_UNFOLDED))
     yield from format_kept(plan.meta, named=plan.are_named, directories=plan.directories)
     yield from format_dangling(plan.meta, "would lead")
     yield from format_overruled(plan.meta)
     yield from format_rollback_needs(plan.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
+    yield from format_access(plan.meta)
     yield Message("{} would go to the trash of {}.", _format_total(plan.meta), plan.head_name)
     if plan.refusal:
         yield f"Without --force this is refused: {plan.refusal}"
@@ -64,7 +73,7 @@ def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Bloc
 def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the files that went to the trash, and how to undo that."""
     files = _largest_first(removal.files)
-    for file in _largest_first(_fold(files, folded, _MAX_UNFOLDED)):
+    for file in _largest_first(_fold(files, folded, MAX_UNFOLDED)):
         what = f"{file.kind} below {file.filename}" if file.filename.endswith("/") else file.filename
         yield file_line(f"Removed {what}, {format_bytes(file.size)}")
     if gone := removal.meta.get("gone_total"):
@@ -72,6 +81,9 @@ def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
     yield from format_kept(removal.meta, named=removal.are_named, directories=removal.directories)
     yield from format_dangling(removal.meta, "now lead")
     yield from format_rollback_needs(removal.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
+    if removal.meta.get("access"):
+        yield from format_overruled(removal.meta)
+        yield from format_access(removal.meta)
     if files:
         if removal.meta.get("directories"):
             yield _DIRECTORIES_STAY

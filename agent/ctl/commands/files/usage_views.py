@@ -15,6 +15,8 @@ from agent.files.wire import DirectoryUsage, UsageEntry
 
 _MAX_ROWS = 20
 """At a terminal. More would push the largest entries off the screen."""
+_MAX_NAMED = 3
+"""Directories in one command."""
 _IMAGES_HINT = Message("To see the unused images: {}", ctl("images", "ls", "--unused"))
 _UNUSED_HINT = Message("To see the unused files: {}", ctl("files", "unused"))
 _EMPTY_TRASH_HINT = Message("To delete the trash permanently: {}", ctl("files", "empty-trash"))
@@ -64,6 +66,7 @@ def directory_for_terminal(listing: DirectoryListing) -> Iterator[Block]:
         yield _IMAGES_HINT
     if usage.total.unused:
         yield _advise_removal(usage) if listing.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
+    yield from _advise_access(usage)
     if usage.total.guessed:
         yield from _advise_review(usage)
     if usage.trash:
@@ -81,6 +84,7 @@ def _render_entries(usage: DirectoryUsage, entries: Sequence[UsageEntry]) -> Ite
     parts = ", ".join(f"{format_bytes(size)} {name}" for name, size in shares.items() if size)
     summary = f"Total: {format_count(total.files, 'file')}, {format_bytes(total.size)}"
     yield f"{summary} ({parts})." if parts else f"{summary}."
+    yield "Hidden files and directories, such as .git, are not counted."
     if usage.unmeasured:
         reason = "hidden, unreadable, outside the store or its file system, or excluded by [files] unsearched."
         yield file_line(f"Not fully measured: {join_some(usage.unmeasured)}", reason)
@@ -100,12 +104,30 @@ def _entry_row(entry: UsageEntry) -> tuple[str | None, ...]:
 
 def _advise_removal(usage: DirectoryUsage) -> Line:
     """Take the directory that was asked for, or at the top of the store the entry that frees most."""
-    entry = max(usage.entries, key=lambda entry: entry.unused) if usage.total.name == "." else usage.total
+    entry = usage.total
+    if entry.name == ".":
+        entry = max(usage.entries, key=lambda entry: (entry.freed or 0, entry.unused))
     if not entry.unused:
         return _UNUSED_HINT
     options = ["--recursive"] if entry.is_directory else []
     removal = ctl("files", "rm", *options, *operands(entry.name))
+    if entry.freed is not None and entry.freed < entry.unused:
+        freed = format_bytes(entry.freed)
+        return Message("To move unused files to the trash, which frees {} as others share the rest: {}", freed, removal)
     return Message("To move {} of unused files to the trash: {}", format_bytes(entry.unused), removal)
+
+
+def _advise_access(usage: DirectoryUsage) -> Iterator[Line]:
+    """Name only directories in which nothing is needed: a live mirror has unreferenced files, too."""
+
+    def is_retired(entry: UsageEntry) -> bool:
+        return entry.is_directory and entry.unwritable > 0 and not entry.needed and not entry.guessed
+
+    is_whole = usage.total.name != "." and is_retired(usage.total)
+    if entries := [usage.total] if is_whole else list(filter(is_retired, usage.entries))[:_MAX_NAMED]:
+        size = format_bytes(sum(entry.unwritable for entry in entries))
+        removal = ctl("files", "rm", "--recursive", *operands(*(entry.name for entry in entries)))
+        yield Message("Only permissions keep {}. To see how to remove such directories: {}", size, removal)
 
 
 def _advise_review(usage: DirectoryUsage) -> Iterator[Line]:

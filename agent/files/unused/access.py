@@ -1,0 +1,209 @@
+"""Tells a removal by name how the agent gets access to a directory.
+
+Whoever may write to a directory can replace all that is below it. So no command is offered for a directory below which
+anything is kept, or may be.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Iterator, Sequence, Set
+from itertools import chain
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from agent.base.advice import Message, ctl, operands
+from agent.base.formatting import format_bytes, join_some
+from agent.files.failures import FailedRemoval
+from agent.files.file_entries import DenialKind
+from agent.files.file_store import FileStore
+from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
+from agent.files.references.match.store_index import iter_parents, parent_of
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.denied_files import DeniedFile, add_up_trees
+from agent.files.unused.finder import SearchResult, UnusedFileFinder, explain_protection
+from agent.files.unused_rules import safety_refusal
+from agent.files.wire import KeptFile
+
+_MAX_SUBTREES = 10
+_MAX_SINGLE_DIRECTORIES = 20
+"""Of files that are named one by one. Each is examined as a whole."""
+
+_Keepers = dict[str, str]
+"""The paths that stay or may be needed, each with words that continue a sentence about it."""
+
+
+class AccessAdviser:
+    """Methods raise Unavailable if the store cannot be used."""
+
+    def __init__(self, store: FileStore, references: References, finder: UnusedFileFinder) -> None:
+        self._store = store
+        self._references = references
+        self._finder = finder
+
+    async def explain(self, named: SearchResult, *, overrule: bool) -> None:
+        """Turn the denied files of a result of `select_named` into failures, and add the advice."""
+        directories = set(map(unescape_non_utf8, named.named_directories))
+        tops = {path for path in directories if directories.isdisjoint(iter_parents(path))}
+        in_trees, single = await asyncio.to_thread(_divide, named.denied, tops)
+        safe = await self._select_safe_parents(named, single, overrule=overrule)
+        await asyncio.to_thread(_describe_denied, named, in_trees, safe)
+        named.unwritable = await asyncio.to_thread(add_up_trees, (file.stat for file in in_trees), tops)
+        closed = chain((file.stat.filename for file in in_trees), named.references.scan.denied)
+        needy = await asyncio.to_thread(tops.intersection, chain.from_iterable(map(iter_parents, closed)))
+        if not needy:
+            return
+        removable = await asyncio.to_thread(_list_removable, named)
+        granted: list[str] = []
+        advice: list[KeptFile] = []
+        for top in sorted(needy):
+            if keepers := await self._find_keepers(named, top, removable, overrule=overrule):
+                advice += await asyncio.to_thread(_refuse, top, keepers, in_trees, overrule=overrule)
+            else:
+                granted.append(top)
+        if granted:
+            advice.append(await self._offer(named, granted, len(removable)))
+        named.access = advice
+
+    async def _select_safe_parents(
+        self, named: SearchResult, files: Iterable[DeniedFile], *, overrule: bool
+    ) -> set[str]:
+        """Return those directories of these files below which nothing is kept."""
+        search = named.references
+        safe = set[str]()
+        for parent in sorted({parent_of(file.stat.filename) for file in files})[:_MAX_SINGLE_DIRECTORIES]:
+            removable = await asyncio.to_thread(_list_removable, named)
+            others = await asyncio.to_thread(
+                list, (path for path in _iter_files(search, parent) if path not in removable)
+            )
+            if await asyncio.to_thread(any, map(search.graph.marks.find, others)):
+                continue
+            removable |= _list_removable(await self._finder.examine(others, search))
+            if not await self._find_keepers(named, parent, removable, overrule=overrule):
+                safe.add(parent)
+        return safe
+
+    async def _find_keepers(self, named: SearchResult, top: str, removable: Set[str], *, overrule: bool) -> _Keepers:
+        """Also look at what no scan lists: links, mounts, and hidden or unreadable places."""
+        search = named.references
+        if search.unanswered:
+            return {top: "may be needed by a head that gave no answer"}
+        keepers = await asyncio.to_thread(_find_in_search, search, top, removable, overrule=overrule)
+        private = _below(top, search.scan.denied)
+        for path in await self._finder.list_changing(private):
+            keepers[path] = "is not readable, and has changed within files.min_age"
+        unlisted = [*private, *await asyncio.to_thread(_below, top, search.scan.symlinks)]
+        for path, protection in (await self._references.match_keep(unlisted, search.graph)).items():
+            keepers[path] = explain_protection(protection)
+        for pattern in chain(named.unmatched_keep, search.graph.unmatched_unsearched):
+            for path in [top] if "/." in f"/{pattern.removeprefix('./')}" else private:
+                keepers[path] = f"may have a file that the agent does not see, and that `{pattern}` protects"
+        return keepers
+
+    async def _offer(self, named: SearchResult, tops: Sequence[str], removable: int) -> KeptFile:
+        """Return the command. It replaces those for the single directories that the agent may not read."""
+        private = {escape_non_utf8(path) for top in tops for path in _below(top, named.references.scan.denied)}
+        named.skipped = [
+            KeptFile(one.filename, "is not readable for the agent") if one.filename in private and one.command else one
+            for one in named.skipped
+        ]
+        names = [escape_non_utf8(top) for top in tops]
+        sentences = [f"Nothing but permissions keeps the files below {join_some(names)}."]
+        if private:
+            sentences.append(f"The agent cannot look into {join_some(sorted(private))}: check that no node needs them.")
+        sentences.append(
+            "The next command changes the group and the mode of every directory there for good. "
+            "`files restore` does not undo that, which matters for a root file system."
+        )
+        needs_force = safety_refusal(removable, named.scanned, named.referenced)
+        sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
+        return KeptFile.of(names[0], Message("{}: {}", " ".join(sentences), await self._store.access_command(tops)))
+
+
+def _below(top: str, paths: Iterable[str]) -> list[str]:
+    return [path for path in paths if is_within(path, top)]
+
+
+def _iter_files(search: ReferenceSearch, top: str) -> Iterator[str]:
+    index = search.graph.index
+    return (path for directory in index.walk(top) for path in index.files.get(directory, ()))
+
+
+def _divide(denied: Iterable[DeniedFile], tops: Set[str]) -> tuple[list[DeniedFile], list[DeniedFile]]:
+    """Of the files that need only access, return those below a named directory, and the others."""
+    in_trees: list[DeniedFile] = []
+    single: list[DeniedFile] = []
+    for file in denied:
+        if file.needs_only_access:
+            group = single if tops.isdisjoint(iter_parents(file.stat.filename)) else in_trees
+            group.append(file)
+    return in_trees, single
+
+
+def _list_removable(result: SearchResult) -> set[str]:
+    """Return the files that nothing but a mode keeps. Every root file system has unreadable ones, such as `shadow`."""
+    denied = (file for file in result.denied if file.denial.kind is not DenialKind.ATTRIBUTE and not file.other_reason)
+    return {*(file.stat.filename for file in result.unused), *(file.stat.filename for file in denied)}
+
+
+def _describe_denied(named: SearchResult, in_trees: Iterable[DeniedFile], safe: Set[str]) -> None:
+    """Only the answer gets a command for a directory. In the journal, it would outlast the check that it is safe."""
+    folded = {file.stat.filename for file in in_trees}
+    rows: dict[str, KeptFile] = {}
+    for file in named.denied:
+        path = file.stat.filename
+        reason = file.denial.text if file.is_unwritable else file.remedy
+        if file.other_reason is None:
+            named.failed.append(FailedRemoval(file.stat, reason))
+        if file.is_unwritable and path not in folded:
+            refusal = Message("{}. Only root can remove it: that directory may have needed files", reason)
+            reason = file.remedy if parent_of(path) in safe else refusal
+        name = escape_non_utf8(path)
+        row = KeptFile.of(name, file.other_reason or reason, file.stat.allocated, failed=file.other_reason is None)
+        rows[name] = replace(row, unwritable=path in folded or UNSET)
+    named.kept = [rows.get(file.filename, file) for file in named.kept]
+
+
+def _find_in_search(search: ReferenceSearch, top: str, removable: Set[str], *, overrule: bool) -> _Keepers:
+    graph = search.graph
+
+    def is_needed(path: str) -> bool:
+        mark = graph.marks.find(path)
+        if mark and not (mark.cause and overrule):
+            return True
+        return search.explain_released(path, is_overruled=overrule) is not None
+
+    keepers = {path: "stays" for path in _iter_files(search, top) if path not in removable}
+    marked = [*graph.marks.paths, *graph.former_marks.paths]
+    keepers |= {path: "is referenced" for path in (top, *_below(top, marked)) if is_needed(path)}
+    # A path through a link marks only its target.
+    for target, links in graph.index.links.items():
+        inner = _below(top, links) if target in graph.index.subdirectories and not is_within(target, top) else ()
+        if inner and any(map(is_needed, (target, *_below(target, marked)))):
+            keepers |= dict.fromkeys(inner, "is a link to referenced files")
+    unknown = set(search.list_unscanned()).difference(search.scan.denied)
+    keepers |= dict.fromkeys(_below(top, unknown), "was not scanned")
+    return keepers | dict.fromkeys(_below(top, search.scan.mounts), "is a mount point")
+
+
+def _refuse(top: str, keepers: _Keepers, denied: Collection[DeniedFile], *, overrule: bool) -> list[KeptFile]:
+    """Say why there is no command, and name the subtrees that are wholly unused."""
+    files = [file.stat for file in denied if is_within(file.stat.filename, top)]
+    if not files:
+        return []
+    mixed = {path for keeper in keepers for path in (keeper, *iter_parents(keeper))}
+    whole = [file for file in files if parent_of(file.filename) not in mixed]
+    whole = [file for file in whole if keepers.keys().isdisjoint(iter_parents(file.filename))]
+    subtrees = add_up_trees(whole, {path for file in whole for path in iter_parents(file.filename)} - mixed)
+    name = escape_non_utf8(top)
+    example = min(keepers)
+    cause = f"{escape_non_utf8(example)} {keepers[example]}"
+    text = Message("Do not open {} to the agent: {}, and the store's group could then replace it.", name, cause)
+    if not subtrees:
+        return [KeptFile.of(name, Message("{} No directory below it is known to be wholly unused.", text))]
+    sizes = join_some([f"{tree.directory} ({format_bytes(tree.bytes)})" for tree in subtrees], _MAX_SUBTREES)
+    options = ("--overrule", "--dry-run") if overrule else ("--recursive",)
+    removal = ctl("files", "rm", *options, *operands(subtrees[0].directory))
+    return [KeptFile.of(name, Message("{} Wholly unused: {}. To remove the largest: {}", text, sizes, removal))]

@@ -1,0 +1,277 @@
+"""A directory that the agent may not write protects its files. Root makes each tree, with the umask 022."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import os
+import stat
+import subprocess
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from agent.files.disk.dev_store import TrustingFileStore
+from agent.files.findings import check_scan
+from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.records.record import Kind, Record
+from tests.files.test_files_permissions import AGENT, as_agent, root
+from tests.support.examples import scale_examples
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.machine.disk_faults import covered, read_only
+from tests.support.machine.disks import DISKS
+from tests.support.machine.loop_disk import loop_disk
+from tests.support.waiting import eventually
+
+__all__ = ["root"]
+pytestmark = pytest.mark.root
+
+CAP_LEASE = 28
+OTHER_USER = 4321
+
+
+def sh(directory, script):
+    subprocess.run(["bash", "-ec", f"umask 022; {script}"], cwd=directory, check=True)
+
+
+def put(root, *names):
+    for name in names:
+        subprocess.run(["mkdir", "-p", (root / name).parent], check=True, umask=0o022)
+        (root / name).write_bytes(b"\0binary")
+        (root / name).chmod(0o644)
+
+
+def raise_cap_lease():
+    """As the agent's unit does. The threads that start later inherit it."""
+    libc = ctypes.CDLL(None)
+    header = (ctypes.c_uint32 * 2)(0x20080522, 0)
+    sets = (ctypes.c_uint32 * 6)()
+    assert libc.capget(header, sets) == 0
+    sets[0] = 1 << CAP_LEASE
+    assert libc.capset(header, sets) == 0
+
+
+@asynccontextmanager
+async def agent(root, *referenced, cmdline="", **keys):
+    """A file service with the agent's rights. Nothing is young unless `min_age` says so."""
+    store = TrustingFileStore(DISKS, root)
+    boot = Record(Kind.BOOTCONFIG, "b" * 32, 1, {"cmdline": cmdline}, "boot")
+    site = FilesSetup(store, SetReferences(set(referenced), others=[boot]))
+    site.set(root=root, **keys)
+    try:
+        with as_agent():
+            raise_cap_lease()
+            yield site.service
+    finally:
+        store.close()
+
+
+async def plan(root, names, *referenced, overrule=False, **keys):
+    async with agent(root, *referenced, **keys) as service:
+        return (await service.remove(names, dry_run=True, recursive=True, overrule=overrule)).meta
+
+
+def list_grants(meta):
+    rows = (*meta["kept"], *meta["skipped"], *meta.get("access", ()))
+    return [row.command for row in rows if row.command and "chmod" in row.command]
+
+
+def list_modes(top):
+    paths = [top, *top.rglob("*")]
+    return {path: (status.st_mode, status.st_uid, status.st_gid) for path in paths if (status := path.lstat())}
+
+
+async def lasting(service):
+    return await service.failures.list_lasting([])
+
+
+async def test_a_live_mirror_fails_only_a_removal_that_names_it(root):
+    put(root, "rocky/os/a.rpm", "rocky/KEY", "rocky/tmp/x", "secret/key")
+    sh(root, "chmod 1777 rocky/tmp; chmod g+w secret; chmod 600 secret/key")
+    async with agent(root, "rocky/os") as service:
+        nightly = await service.remove()
+        assert sorted(file.filename for file in nightly.meta["kept"]) == ["rocky/KEY", "rocky/tmp/x", "secret/key"]
+        assert not any(file.failed for file in nightly.meta["kept"])
+        assert (nightly.removed, list_grants(nightly.meta), await lasting(service)) == ([], [], {})
+
+        for name in ("rocky", "rocky/KEY"):
+            meta = (await service.remove([name], recursive=True)).meta
+            assert "rocky/KEY" in [file.filename for file in meta["kept"] if file.failed]
+            assert list_grants(meta) == []
+            await service.find_unused()
+            assert "rocky/KEY" in await lasting(service)
+            await service.remove(dry_run=True)
+            assert await lasting(service) == {}
+
+
+async def test_a_named_file_gets_the_command_for_its_directory_if_nothing_there_is_kept(root):
+    put(root, "old/a.iso", "old/b.iso")
+    assert list_grants(await plan(root, ["old/a.iso"], keep=("b.iso",))) == []
+    async with agent(root) as service:
+        (grant,) = list_grants((await service.remove(["old/a.iso"], force=True)).meta)
+        assert "chmod" not in str((await lasting(service))["old/a.iso"])
+    sh(root, grant)
+    assert (await plan(root, ["old/a.iso"]))["files"] == 1
+
+
+@pytest.mark.parametrize("fault", ["top", "sticky top", "read-only"])
+async def test_an_unwritable_store_is_still_an_error(root, fault):
+    put(root, "a.iso" if fault == "sticky top" else "old/a.iso")
+    root.chmod({"top": 0o2755, "sticky top": 0o3775}.get(fault, 0o2775))
+    with ExitStack() as stack:
+        if fault == "read-only":
+            stack.enter_context(read_only(root))
+        assert [file.failed for file in (await plan(root, None))["kept"]] == [True]
+
+
+@pytest.mark.parametrize("top", ["el7", "-rf [a]* 'x'\n$(y) {}", os.fsdecode(b"caf\xe9")])
+async def test_one_command_opens_a_tree_and_nothing_else(root, top):
+    names = ["a", "root/.ssh/b", "root/c", "tmp/d", "shared/e", "home/ann/f", "odd ;\n*/-g", "deep/er/h"]
+    put(root, *(f"{top}/{name}" for name in names), "live/x", "../outside/y")
+    tree = root / top
+    sh(tree, "chgrp -R 0 .; chmod -R g-s .; chmod 700 root root/.ssh; chmod 1777 tmp")
+    sh(tree, f"chown -R {OTHER_USER}:{OTHER_USER} home/ann; chmod 750 home/ann; chmod 2755 shared; chmod 555 deep")
+    sh(tree, "ln -s ../../outside out; mkdir later")
+    name = os.fsencode(top).decode(errors="backslashreplace")
+    meta = await plan(root, [name], "live/x")
+    (grant,) = list_grants(meta)
+    assert "for good" in meta["access"][0].reason
+    assert f"{name}/root" in meta["access"][0].reason
+
+    with covered(tree / "later", "-t", "tmpfs", "-o", "mode=755", "tmpfs"):
+        (tree / "later/inner").mkdir()
+        before = list_modes(root.parent)
+        sh("/", grant)
+        after = list_modes(root.parent)
+    for path, (mode, owner, group) in before.items():
+        if stat.S_ISDIR(mode) and path.is_relative_to(tree) and not path.is_relative_to(tree / "later"):
+            assert after[path] == ((mode | stat.S_IRWXG) & ~(stat.S_ISVTX | stat.S_IWOTH), owner, AGENT)
+        else:
+            assert after[path] == (mode, owner, group)
+    async with agent(root, "live/x") as service:
+        removal = await service.remove([name], recursive=True, force=True)
+    assert (len(removal.removed), removal.meta["kept"]) == (len(names) - 1, [])
+
+
+KEEPERS = {
+    "a reference": ("", {"cmdline": "http://head1/el7/b/x"}),
+    "a guess": ("", {"cmdline": "http://head1/elsewhere/x"}),
+    "a pattern": ("", {"keep": ("x",)}),
+    "unsearched": ("", {"unsearched": ("el7/b",)}),
+    "an open file": ("", {}),
+    "an immutable file": ("chattr +i el7/b/x", {}),
+    "an immutable directory": ("chattr +i el7/b", {}),
+    "a hard link": ("ln el7/b/x ../other", {}),
+    "a mount": ("mkdir el7/b/m", {}),
+    "a mount in a private directory": ("mkdir el7/b/m; chmod 700 el7/b", {}),
+    "a reference into a private directory": ("chmod 700 el7/b", {"cmdline": "http://head1/el7/b/x"}),
+    "a pattern for a private directory": ("chmod 700 el7/b", {"keep": ("el7/b",)}),
+    "a pattern into a private directory": ("chmod 700 el7/b", {"keep": ("el7/b/x",)}),
+    "a referenced hidden file": ("cp el7/b/x el7/b/.h", {"cmdline": "http://head1/el7/b/.h"}),
+    "a pattern for a hidden file": ("cp el7/b/x el7/b/.h", {"keep": ("el7/b/.h",)}),
+    "a referenced link": ("ln -s ../../live/y el7/b/l", {"cmdline": "http://head1/el7/b/l"}),
+    "a path through a link": ("ln -s ../../live el7/b/l", {"cmdline": "http://head1/el7/b/l/y"}),
+    "a path through a link out": ("ln -s ../../../outside el7/b/l", {"cmdline": "http://head1/el7/b/l/z"}),
+    "a pattern for a link": ("ln -s /nowhere el7/b/l", {"keep": ("l",)}),
+}
+
+
+@pytest.fixture
+def disk_root(root):
+    """A store on ext4, which has attributes and reliable leases."""
+    with loop_disk(root.parent / "disk", "ext4") as disk:
+        sh(disk, f"mkdir -m 2775 store; chgrp {AGENT} store")
+        yield disk / "store"
+
+
+@pytest.mark.parametrize("keeper", KEEPERS)
+async def test_no_command_while_anything_is_kept(disk_root, keeper):
+    root = disk_root
+    script, keys = KEEPERS[keeper]
+    put(root, "el7/a/w", "el7/b/x", "live/y", "../outside/z")
+    sh(root, script or ":")
+    with ExitStack() as stack:
+        if keeper == "an open file":
+            stack.enter_context((root / "el7/b/x").open())
+        if "mount" in keeper:
+            stack.enter_context(covered(root / "el7/b/m", "--bind", root / "live"))
+        meta = await plan(root, ["el7"], **keys)
+    assert [grant for grant in list_grants(meta) if "g+rx" not in grant] == []
+    (advice,) = meta["access"]
+    if keeper != "a pattern for a hidden file":  # That may be anywhere.
+        assert advice.command == "cw-headctl files rm --recursive el7/a"
+
+
+async def test_no_command_for_young_files_and_no_finding_for_a_transfer(root):
+    put(root, "el7/a/w", "el7/.~tmp~/x", "new/.~tmp~/x")
+    sh(root, "chmod 700 */.~tmp~")
+    meta = await plan(root, ["el7"], min_age=3600.0)
+    assert (list_grants(meta), "old" in meta["kept"][0].reason) == ([], True)
+    assert sorted(one.filename for one in meta["skipped"]) == ["el7/.~tmp~", "new/.~tmp~"]
+    assert [finding.cause for finding in check_scan(None, "", meta["skipped"])] == [None]
+    old = (await plan(root, None))["skipped"]
+    assert [finding.cause for finding in check_scan(None, "", old)] == ["directory-unreadable"] * 2
+
+
+async def test_no_command_while_a_private_directory_changes(root):
+    put(root, "el7/a/w", "el7/b/x")
+    async with agent(root, min_age=2.0) as service:
+        await eventually(service.find_unused, lambda found: all(file.needs_only_access for file in found.denied))
+    sh(root, "chmod 700 el7/b")
+    min_age = (root / "el7/b").stat().st_ctime - (root / "el7/a/w").stat().st_ctime
+    assert list_grants(await plan(root, ["el7"], min_age=min_age)) == []
+
+
+async def test_overruled_guesses_are_shown_with_the_command(root):
+    put(root, "el7/x")
+    meta = await plan(root, ["el7"], overrule=True, cmdline="http://head1/elsewhere/x")
+    assert (len(list_grants(meta)), [guess.first for guess in meta["overruled"]]) == (1, ["el7/x"])
+
+
+async def test_the_secrets_of_a_removed_root_do_not_fail_the_next_cleanup(root):
+    put(root, "node/usr/bin/sh", "node/etc/shadow", "node/root/key", "node/usr/lib/0")
+    sh(
+        root,
+        f"chmod 0 node/etc/shadow; chmod 550 node/root; chgrp 0 node/root; cd node/usr/lib; touch {{1..{MAX_SMALL_TREE}}}",
+    )
+    meta = await plan(root, ["node"])
+    assert "--force" in meta["access"][0].reason
+    sh(root, *list_grants(meta))
+    async with agent(root) as service:
+        await service.remove(["node"], recursive=True, force=True)
+        kept = (await service.remove()).meta["kept"]
+        assert [(file.filename, bool(file.failed), file.command) for file in kept] == [("node/etc/shadow", False, None)]
+        assert await lasting(service) == {}
+
+
+async def test_each_tree_is_counted_whole_though_the_list_of_files_is_cut(root):
+    put(root, "m/el7/os/a", "m/el7/updates/b", "m/sl7/0", "iso/big")
+    sh(root, "chmod g+w m; head -c 9M /dev/zero > iso/big; cd m/sl7; touch {1..1100}")
+    async with agent(root) as service:
+        meta = (await service.find_unused()).meta
+        usage = await service.directories.measure("", lambda search: asyncio.sleep(0, ()))
+    assert [(tree.directory, tree.files) for tree in meta["unwritable"]] == [("iso", 1), ("m/el7", 2), ("m/sl7", 1101)]
+    assert {(entry.other_reason, entry.size - entry.unwritable) for entry in usage.entries} == {
+        ("not writable for the agent", 0)
+    }
+
+
+DIRECTORIES = ("el7", "el7/os", "el7/os/deep", "el7/updates", "el70")
+
+
+@settings(max_examples=scale_examples(25), deadline=None)
+@given(st.lists(st.tuples(st.sampled_from(DIRECTORIES), st.sampled_from(("needed", "rescue", "unused"))), min_size=1))
+def test_the_command_comes_exactly_for_wholly_unused_trees(files):
+    names = {f"{directory}/{role}{number}.img" for number, (directory, role) in enumerate(files)}
+    with TemporaryDirectory(prefix="files-") as place:
+        root = Path(place)
+        sh(root, f"chgrp {AGENT} .; chmod 2775 .")
+        put(root, *names)
+        for top in DIRECTORIES:
+            below = [name for name in names if name.startswith(f"{top}/")]
+            meta = asyncio.run(plan(root, [top], *(name for name in names if "needed" in name), keep=("rescue*",)))
+            assert len(list_grants(meta)) == (bool(below) and all("unused" in name for name in below))
