@@ -14,6 +14,26 @@ MIB = 2**20
 MENU = "LABEL rescue\n  KERNEL memdisk\n  APPEND iso\n"
 WRONG_GUESSES = ("iso/centos-7.iso", "iso/centos-6.iso")
 
+ROOT_FILLS_THE_STORE = """
+    umask 022
+    put() { mkdir -p "$(dirname "$1")"; head -c "$2" /dev/zero > "$1"; }
+    put rocky/RPM-GPG-KEY-Rocky-9 1K
+    put rocky/BaseOS/os/Packages/tool-2.rpm 8M
+    put apps/bin/solver 8M
+    for letter in {a..z}; do put el7/os/Packages/$letter/$letter-1.rpm 2M; done
+    put old-root/usr/bin/sh 24M
+    put old-root/root/anaconda.log 1M
+    put old-root/tmp/build.log 1M
+    put old-root/usr/lib/libc.so 1M
+    touch old-root/usr/lib/lib{1..1010}.so
+    chgrp -R root rocky el7 old-root
+    chmod -R g-s rocky el7 old-root
+    chmod 550 old-root/root
+    chmod 1777 old-root/tmp
+    chmod -R g+w apps  # Only the export protects it.
+    echo "$PWD/apps 10.0.0.0/24(ro)" > /etc/exports
+"""
+
 
 def fill(head):
     """Fill the store to 96 %. Returns the names of the needed files."""
@@ -86,3 +106,48 @@ def test_the_screens_lead_to_free_space(fresh):
     assert list_store(head) == needed
     example = Page("how-to/clean-up.md").text
     assert set(re.findall("head1# (.*)", example.replace("30d", "0"))) <= set(typed)
+
+
+def test_eight_commands_free_a_store_that_root_has_filled(fresh):
+    head = fresh(store_size="100M")
+    head.run("mkdir", "-p", WORK)
+    head.start_agent()
+    assert head.api("POST", "/repos", {"name": "rocky", "urls": ["http://head/rocky/BaseOS/os/"]}).status == 201
+    head.run("bash", "-ec", f"cd {head.store}; {ROOT_FILLS_THE_STORE}")
+
+    def list_live():
+        return head.run("find", f"{head.store}/rocky", f"{head.store}/apps", "-printf", "%p %s %m %g\\n").stdout
+
+    def is_old_enough():
+        total = head.api("GET", "/head/files/usage/entries?directory=old-root").data["total"]
+        return total["unwritable"] == total["size"]
+
+    live = list_live()
+    wait_for(is_old_enough, "files.min_age to pass")
+    typed = []
+
+    def run(line, status=0):
+        done = type_command(head, line)
+        print(f"head1# {line}\n{done.screen}")
+        assert done.status == status
+        typed.append(line)
+        return done.screen
+
+    def printed(screen, words):
+        return re.search(f"{words}.*", screen)[0].strip()
+
+    shares = run(printed(run("cw-headctl status", 3), "cw-headctl files usage"))
+    top = run(printed(shares, r"cw-headctl files usage \."))
+    removal = printed(top, "cw-headctl files rm --recursive")
+    refused = run(removal, 3)
+    run(printed(refused, "find /"))
+    assert "--force" in refused
+    run(printed(run(f"{removal} --force"), "cw-headctl files empty-trash"))
+    assert len(typed) <= 8
+    assert not head.run("find", f"{head.store}/el7", f"{head.store}/old-root", "-type", "f").stdout
+
+    head.write("/etc/systemd/system/clusterware-cleanup.service", Page("how-to/clean-up.md").file("[Service]"))
+    for _ in range(2):
+        head.systemctl("start", "clusterware-cleanup.service")
+    assert "Everything is well" in run("cw-headctl status")
+    assert list_live() == live
