@@ -234,10 +234,8 @@ async def test_overruled_guesses_are_shown_with_the_command(root):
 
 async def test_the_secrets_of_a_removed_root_do_not_fail_the_next_cleanup(root):
     put(root, "node/usr/bin/sh", "node/etc/shadow", "node/root/key", "node/usr/lib/0")
-    sh(
-        root,
-        f"chmod 0 node/etc/shadow; chmod 550 node/root; chgrp 0 node/root; cd node/usr/lib; touch {{1..{MAX_SMALL_TREE}}}",
-    )
+    sh(root, "chmod 0 node/etc/shadow; chmod 550 node/root; chgrp 0 node/root")
+    sh(root / "node/usr/lib", f"touch {{1..{MAX_SMALL_TREE}}}")
     meta = await plan(root, ["node"])
     assert "--force" in meta["access"][0].reason
     sh(root, *list_grants(meta))
