@@ -29,7 +29,7 @@ class DenialKind(Enum):
 
 
 class Denial(Struct, frozen=True):
-    """A permission that protects a file below the top of the store. `text` advises no other mode."""
+    """A permission that protects a file below the top of the store. `text` opens no directory."""
 
     kind: DenialKind
     text: Text

@@ -69,8 +69,9 @@ def test_a_store_on_its_own_disk_is_scanned_though_root_owns_lost_and_found(stor
 
 def test_an_unreadable_directory_hides_only_itself(store: Head) -> None:
     """The answer and the doctor name it, with the command that fixes it."""
-    write(store, "secret/old.iso", "open/old.iso")
+    write(store, "secret/old.iso")
     store.run("chmod", "700", place(store, "secret"))
+    write(store, "open/old.iso")  # After the chmod: a directory that has just changed is no finding.
     becomes_unused(store, "open/old.iso")
     (skipped,) = store.api("GET", UNUSED).body["meta"]["skipped"]
     assert "secret" in skipped["filename"]
@@ -131,12 +132,13 @@ def test_files_of_objects_that_an_old_backup_does_not_know_are_kept(store: Head)
 
 
 def test_a_file_that_the_agent_cannot_move_is_not_listed_as_unused(store: Head) -> None:
-    """After `umask 022; mkdir old; cp a.iso old/` as root, the reason has the directory and the command."""
+    """After `umask 022; mkdir old; cp a.iso old/` as root, only a removal by name gets the command."""
     store.run("sh", "-c", f"umask 022; mkdir {store.store}/closed; echo x > {store.store}/closed/a.iso")
     write(store, "closed-for-comparison.iso")
     becomes_unused(store, "closed-for-comparison.iso")
     assert "closed/a.iso" not in unused(store)
-    assert f"chmod g+w {place(store, 'closed')}" in kept(store)["closed/a.iso"]
+    assert kept(store)["closed/a.iso"] == "is in a directory that is not writable for the agent"
+    assert f"chmod g+w {place(store, 'closed')}" in remove(store, "closed/a.iso")["closed/a.iso"]
     store.run("chmod", "g+w", place(store, "closed"))
     becomes_unused(store, "closed/a.iso")
 

@@ -16,6 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.files.disk.dev_store import TrustingFileStore
+from agent.files.failures import FailedRemoval
 from agent.files.findings import check_scan
 from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.records.record import Kind, Record
@@ -91,7 +92,7 @@ async def lasting(service):
 
 async def test_a_live_mirror_fails_only_a_removal_that_names_it(root):
     put(root, "rocky/os/a.rpm", "rocky/KEY", "rocky/tmp/x", "secret/key")
-    sh(root, "chmod 1777 rocky/tmp; chmod g+w secret; chmod 600 secret/key")
+    sh(root, "chmod 1777 rocky/tmp; chmod 600 secret/key")
     async with agent(root, "rocky/os") as service:
         nightly = await service.remove()
         assert sorted(file.filename for file in nightly.meta["kept"]) == ["rocky/KEY", "rocky/tmp/x", "secret/key"]
@@ -116,6 +117,16 @@ async def test_a_named_file_gets_the_command_for_its_directory_if_nothing_there_
         assert "chmod" not in str((await lasting(service))["old/a.iso"])
     sh(root, grant)
     assert (await plan(root, ["old/a.iso"]))["files"] == 1
+
+
+async def test_a_failure_of_the_last_release_loses_its_chmod_and_ends_with_the_next_cleanup(root):
+    put(root, "rocky/KEY")
+    async with agent(root) as service:
+        (file,) = (await service.find_unused()).denied
+        service.failures.report_removal([FailedRemoval(file.stat, file.remedy)])
+        assert await lasting(service) == {"rocky/KEY": "is in a directory that is not writable for the agent"}
+        await service.remove()
+        assert await lasting(service) == {}
 
 
 @pytest.mark.parametrize("fault", ["top", "sticky top", "read-only"])
@@ -242,7 +253,7 @@ async def test_the_secrets_of_a_removed_root_do_not_fail_the_next_cleanup(root):
     async with agent(root) as service:
         await service.remove(["node"], recursive=True, force=True)
         kept = (await service.remove()).meta["kept"]
-        assert [(file.filename, bool(file.failed), file.command) for file in kept] == [("node/etc/shadow", False, None)]
+        assert [(file.filename, bool(file.failed)) for file in kept] == [("node/etc/shadow", False)]
         assert await lasting(service) == {}
 
 

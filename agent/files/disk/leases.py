@@ -17,10 +17,10 @@ from types import TracebackType
 from msgspec.structs import replace
 
 from agent.base.advice import command
-from agent.files.disk.permission_problems import UNREADABLE, attribute_problem, read_problem
+from agent.files.disk.permission_problems import attribute_problem, read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_io_error
 from agent.files.disk.syscalls import BTRFS, CIFS, EXT4, NFS, SMB2, TMPFS, XFS, read_attributes
-from agent.files.file_entries import FileStat, Obstacle
+from agent.files.file_entries import Denial, DenialKind, FileStat, Obstacle
 
 _TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
 """The file systems on which a lease shows every user of a file (tests/files/test_files_in_use.py)."""
@@ -136,7 +136,7 @@ def _open_problem(store: StoreRoot, filename: str, err: OSError) -> Obstacle:
             directory, name = store.open_parent(filename)
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
             problem = read_problem(store.full_path(filename), status, store.group)
-            return replace(problem, denial=UNREADABLE) if "/" in filename else problem
+            return replace(problem, denial=Denial(DenialKind.FILE, problem.text)) if "/" in filename else problem
     return Obstacle(f"cannot be opened: {err.strerror}", is_error=True, is_io_error=is_io_error(err))
 
 

@@ -18,7 +18,6 @@ from agent.files.disk.syscalls import InodeAttributes, read_attributes
 from agent.files.file_entries import Denial, DenialKind, Obstacle
 from agent.files.paths import quoted_path
 
-UNREADABLE = Denial(DenialKind.FILE, "is not readable for the agent")
 _UNWRITABLE = Denial(DenialKind.DIRECTORY, "is in a directory that is not writable for the agent")
 
 
