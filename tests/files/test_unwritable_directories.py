@@ -10,19 +10,24 @@ import subprocess
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent import __version__
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.failures import FailedRemoval
 from agent.files.findings import check_scan
 from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.texts.other_heads import OtherHeads
 from agent.records.record import Kind, Record
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.files.test_files_permissions import AGENT, as_agent, root
 from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.peers import MemoryPeers
 from tests.support.machine.disk_faults import covered, read_only
 from tests.support.machine.disks import DISKS
 from tests.support.machine.loop_disk import loop_disk
@@ -57,11 +62,11 @@ def raise_cap_lease():
 
 
 @asynccontextmanager
-async def agent(root, *referenced, cmdline="", **keys):
+async def agent(root, *referenced, cmdline="", other_heads=None, **keys):
     """A file service with the agent's rights. Nothing is young unless `min_age` says so."""
     store = TrustingFileStore(DISKS, root)
     boot = Record(Kind.BOOTCONFIG, "b" * 32, 1, {"cmdline": cmdline}, "boot")
-    site = FilesSetup(store, SetReferences(set(referenced), others=[boot]))
+    site = FilesSetup(store, SetReferences(set(referenced), others=[boot]), other_heads=other_heads)
     site.set(root=root, **keys)
     try:
         with as_agent():
@@ -117,6 +122,15 @@ async def test_a_named_file_gets_the_command_for_its_directory_if_nothing_there_
         assert "chmod" not in str((await lasting(service))["old/a.iso"])
     sh(root, grant)
     assert (await plan(root, ["old/a.iso"]))["files"] == 1
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_no_command_is_offered_while_a_running_head_gives_no_answer(root, is_gone):
+    put(root, "old/a.iso")
+    heads = {"me": Head("key"), "other": Head("key", url="https://other", version=__version__)}
+    members = ClusterMembers("cluster", "me", heads, {}, 1, frozenset())
+    other_heads = OtherHeads(MemoryPeers({}), lambda: members, SimpleNamespace(is_gone=lambda uid: is_gone))
+    assert bool(list_grants(await plan(root, ["old"], other_heads=other_heads))) == is_gone
 
 
 async def test_a_failure_of_the_last_release_loses_its_chmod_and_ends_with_the_next_cleanup(root):

@@ -14,6 +14,7 @@ from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore
 from agent.files.references.service import References
+from agent.files.references.texts.other_heads import OtherHeads
 from agent.files.unused.file_service import FileService
 from agent.files.unused.leftovers import LeftoverCleaner
 from agent.records.file_references import find_references
@@ -102,11 +103,19 @@ class FilesSetup:
     gone: set[str] = field(default_factory=set)
     synchronized: bool = True
     refusal: str | None = None
+    other_heads: OtherHeads | None = None
 
     def __post_init__(self) -> None:
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
         self.all_references = References(
-            DISKS, [self.references], lambda: self.refusal, self.store, self.text_state, self.live, self.clock
+            DISKS,
+            [self.references],
+            lambda: self.refusal,
+            self.store,
+            self.text_state,
+            self.live,
+            self.clock,
+            self.other_heads,
         )
         self.service = FileService(
             self.store,
