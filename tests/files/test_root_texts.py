@@ -6,8 +6,13 @@ import pytest
 
 from agent.files.references.match.root_texts import MAX_SINGLED_OUT
 from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.service import References
+from agent.files.references.texts.other_heads import Hosts, OtherHeads
+from agent.files.references.texts.reader import MAX_SMALL_TREES_SIZE, Quota, TextCache, TextReader, Unread
 from tests.files.small_store import BINARY, URL
 from tests.files.test_root_file_systems import COPY, DOWNLOAD, DRIVER, keeps_driver, make_root, sources
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.machine.disks import DISKS
 
 SCRIPT = "usr/local/sbin/firstboot"
 LIBRARY = "usr/local/lib/site/gpu.py"
@@ -137,3 +142,87 @@ async def test_a_head_without_the_root_is_told_to_follow_texts_that_are_no_small
 async def test_the_pieces_of_a_singled_out_text_have_no_other_program_read():
     texts = sources("opt/site") | {"opt/site/a.txt": "$a install tools", "opt/gcc/install-tools/fix.sh": COPY}
     assert not await keeps_driver(make_root(texts, "cat a.txt"))
+
+
+@pytest.mark.parametrize(
+    "example", ['"//box/gadgets"', '"DirName:/gadgets"', "http://box/gadgets/run.py", "http://10.1.2.3/kit/gadgets/"]
+)
+@pytest.mark.parametrize("place", ["usr/local/lib/site/kit", "usr/local/lib/site/site-packages/kit"])
+async def test_an_example_in_software_has_no_software_read_in_full(example, place):
+    texts = SOFTWARE | {f"{place}/gadgets/run.py": COPY}
+    assert not await keeps_driver(make_root(texts | {LIBRARY: example}))
+    assert await keeps_driver(make_root(texts | {SCRIPT: example}))
+
+
+@pytest.mark.parametrize("place", ["usr/local/sbin", "etc/site", "usr/libexec", "opt/site"])
+@pytest.mark.parametrize("end", ["hooks/post.sh", "hooks/"])
+async def test_a_text_outside_recognized_software_is_read_in_full_if_software_names_it(place, end):
+    texts = SOFTWARE | {LIBRARY: f"get http://boot/node/{place}/{end}", f"{place}/hooks/post.sh": COPY}
+    assert await keeps_driver(make_root(texts))
+
+
+def name_head(setup, name):
+    setup.all_references = References(
+        DISKS, [setup.references], lambda: None, setup.store, setup.text_state, setup.live, setup.clock, LoneHead(name)
+    )
+    return setup
+
+
+class LoneHead(OtherHeads):
+    """A cluster of one head with this name."""
+
+    def __init__(self, name):
+        self._name = name
+
+    def list_hosts(self):
+        return Hosts({self._name}, set())
+
+
+@pytest.mark.parametrize("text", [f'"c:/{DRIVER}"', f'"C:/{DRIVER}"', f"http://c/{DRIVER}"])
+async def test_a_single_letter_is_a_drive_only_in_software_and_unless_a_head_has_that_name(text):
+    assert not await keeps_driver(name_head(make_root(SOFTWARE | {LIBRARY: text}), "d"))
+    assert await keeps_driver(name_head(make_root(SOFTWARE | {LIBRARY: text}), "c"))
+    for path in (SCRIPT, "opt/site/gpu.py"):
+        assert await keeps_driver(make_root(SOFTWARE | {path: text}))
+
+
+async def test_the_name_of_a_head_is_no_example():
+    texts = SOFTWARE | {LIBRARY: "http://box/node/usr/local/lib/site/run.py", "usr/local/lib/site/run.py": COPY}
+    assert await keeps_driver(name_head(make_root(texts), "box"))
+
+
+@pytest.mark.parametrize("name", ["a.h", "a.html", "a.info", "share/man/man1/a.1"])
+async def test_the_manuals_and_compiler_sources_of_software_count_only_if_something_names_them(name):
+    path = f"usr/local/lib/site/{name}"
+    assert not await keeps_driver(make_root(SOFTWARE | {path: DOWNLOAD}))
+    assert await keeps_driver(make_root(SOFTWARE | {path: DOWNLOAD}, f"cat {name}"))
+
+
+@pytest.mark.parametrize("path", ["opt/site/a.c", "opt/site/a.html", "home/admin/a.info", "etc/a.html"])
+async def test_such_files_count_outside_recognized_software(path):
+    assert await keeps_driver(make_root(SOFTWARE | {path: DOWNLOAD}))
+
+
+async def test_equal_texts_share_a_scan_but_only_within_their_quota():
+    store = MemoryFiles()
+    for name in ("a", "b"):
+        store.put(name, f"wget head/{DRIVER}".encode())
+    reader = TextReader(store, TextCache())
+    plain = await reader.read(["a"], Quota.LOCATIONS)
+    scripts = await reader.read(["a", "b"], Quota.ROOT_LOCATIONS)
+    assert not plain["a"].lines
+    assert scripts["a"].lines
+    assert scripts["a"] is scripts["b"]
+
+
+async def test_each_copy_of_a_text_counts_towards_the_quota_in_the_first_search_as_in_a_later_one():
+    store = MemoryFiles()
+    text = "".join(f"http://head/{number}{'a' * 1000}\n" for number in range(200))
+    names = [str(number) for number in range(MAX_SMALL_TREES_SIZE // 200_000 + 1)]
+    for name in names:
+        store.put(name, text.encode())
+    cache = TextCache()
+    first = await TextReader(store, cache).read(names, Quota.ROOT_LOCATIONS)
+    assert first[names[0]].lines
+    assert first[names[-1]] is Unread.OVER_LIMIT
+    assert await TextReader(store, cache).read(names, Quota.ROOT_LOCATIONS) == first

@@ -12,10 +12,10 @@ from itertools import filterfalse, islice
 
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.edge import Match, Reach
-from agent.files.references.match.hosts import may_be_head
+from agent.files.references.match.hosts import may_be_head, shorten_host
 from agent.files.references.match.packages import is_package_index
 from agent.files.references.match.scope import Scope, Zone
-from agent.files.references.match.software import is_never_run, is_source
+from agent.files.references.match.software import is_inert, is_never_run, is_source
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.locations import select_words
 from agent.files.references.words.word import Scan
@@ -25,6 +25,8 @@ MAX_SINGLED_OUT = 100
 """Files in the source trees of one root. A word that fits more singles out none."""
 _FIXED_PART = re.compile(r"\.\w++\Z|(?:^|/)[\w.-]{2,}+(?:/[^/]*+)?\Z")
 """Of a pattern: its extension, its name, or the name of its directory."""
+_DRIVE = re.compile(r"[A-Za-z]")
+"""Of Windows, as in `c:/a/b`."""
 _LOOPBACK = ("127.", "::1")
 
 
@@ -37,6 +39,8 @@ class RootTexts:
         self._heads = heads
         self._taken = set[str]()
         """The directories, and the files that were kept without their directory."""
+        self._with_examples = set[str]()
+        """The texts of recognized software whose locations have the actual name of no head."""
         self._examined = set[tuple[frozenset[str], bool]]()
 
     def take_kept(self, paths: Iterable[str]) -> list[str]:
@@ -47,13 +51,16 @@ class RootTexts:
             if path in self._taken or parent_of(path) in self._taken:
                 continue
             if path not in self._index.subdirectories and self._is_searched(parent_of(path)):
-                files.add(path)
+                files.update(self._drop_inert(parent_of(path), [path]))
             for directory in self._index.walk(path):
                 if directory not in self._taken and self._is_searched(directory):
-                    files.update(self._index.list_paths(directory))
+                    files.update(self._drop_inert(directory, self._index.list_paths(directory)))
                 self._taken.add(directory)
             self._taken.add(path)
         return sorted(filter(self._may_read, files), key=lambda file: (self._is_in_software(file), file))
+
+    def _drop_inert(self, directory: str, files: Iterable[str]) -> Iterable[str]:
+        return filterfalse(is_inert, files) if self._is_in_software(f"{directory}/") else files
 
     def _is_in_software(self, path: str) -> bool:
         """Return whether a file belongs to recognized software."""
@@ -64,16 +71,22 @@ class RootTexts:
         """Return the locations that count in a text. Software has thousands of links to manuals and test servers."""
         if not scan.lines or not self._is_in_software(path):
             return scan
-        return select_words(scan, lambda word: self._is_head(word.host or ""))
+        selected = select_words(scan, lambda word: self._is_head(word.host or ""))
+        hosts = {shorten_host(word.host or "") for line in selected.lines for word in line}
+        if hosts and hosts.isdisjoint(self._heads):
+            self._with_examples.add(path)
+        return selected
 
     def restrict(self, path: str, match: Match) -> Match:
         """Return the part of a match whose texts are read in full.
 
         Programs link to their own sources, and have examples such as `http://host/setup.py`.
         """
-        if match.is_certain or (match.is_explicit and not self._scope.is_installed(path)):
-            return match
-        return match._replace(paths=frozenset(filterfalse(self._scope.is_in_root, match.paths)))
+        if not (match.is_certain or (match.is_explicit and not self._scope.is_installed(path))):
+            return match._replace(paths=frozenset(filterfalse(self._scope.is_in_root, match.paths)))
+        if path in self._with_examples:
+            return match._replace(paths=frozenset(filterfalse(self._scope.is_below_recognized, match.paths)))
+        return match
 
     def take_singled_out(self, script: str, matches: Iterable[Match]) -> Iterator[tuple[str, str]]:
         """Yield each new text that the edges of a script single out, after the path that the edge names."""
@@ -111,6 +124,8 @@ class RootTexts:
         return [target for target in targets if with_sources or not is_source(target)]
 
     def _is_head(self, host: str) -> bool:
+        if _DRIVE.fullmatch(host):
+            return shorten_host(host) in self._heads
         return may_be_head(host, self._heads) and not host.startswith(_LOOPBACK)
 
     def _is_searched(self, directory: str) -> bool:

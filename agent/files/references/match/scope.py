@@ -106,8 +106,12 @@ class Scope:
         if self.zone_of(directory) is not Zone.SOFTWARE:
             return False
         if directory not in self._source_trees:
-            self._source_trees[directory] = self._recognized.isdisjoint((directory, *iter_parents(directory)))
+            self._source_trees[directory] = not self.is_below_recognized(directory)
         return self._source_trees[directory]
+
+    def is_below_recognized(self, path: str) -> bool:
+        """Return whether a path is recognized software, or in it. That includes its `site-packages`."""
+        return not self._recognized.isdisjoint((path, *iter_parents(path)))
 
     def is_configuration(self, directory: str) -> bool:
         """Return whether a directory is in `etc` or `usr/local/etc` of a root file system."""

@@ -17,6 +17,7 @@ _SOURCES = (
     *(".py", ".pyi", ".pl", ".pm", ".rb", ".tcl", ".js", ".ts", ".php", ".jl", ".R", ".m", ".el", ".vim", ".eb"),
     *_DOCUMENTS,
 )
+_INERT = (*_COMPILED, *_DOCUMENTS, ".info", ".pyc", ".so", ".a", ".o", ".mo")
 _LIBRARY_PARENTS = ("lib", "lib64", "libexec", "share", "src")
 """Each subdirectory of these belongs to one program."""
 _SHARED = (*_LIBRARY_PARENTS, "bin", "sbin", "etc", "opt", "usr", "local", "home", "root", "srv", "var")
@@ -64,6 +65,11 @@ def is_source(path: str) -> bool:
 def is_never_run(path: str) -> bool:
     """Return whether a file is a document, or a source for a compiler."""
     return path.endswith((*_COMPILED, *_DOCUMENTS, ".txt", ".md"))
+
+
+def is_inert(path: str) -> bool:
+    """Return whether a file of recognized software is a manual, a source for a compiler, or compiled."""
+    return path.endswith(_INERT) or "/share/man/" in path
 
 
 def has_toolchain(index: StoreIndex, prefix: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from enum import Enum, StrEnum, auto
@@ -114,6 +115,8 @@ class _Usage:
         self._further_uses = set[Word]()
         """One word can have many uses, such as a path on different hosts."""
         self._lines = set[Line]()
+        self.by_digest: dict[bytes, _Known] = {}
+        """The locations of the texts that were scanned for this quota. Most texts are the same in all roots."""
 
     @property
     def room(self) -> int:
@@ -272,8 +275,11 @@ def _scan_text(found: _Known | Unread | str, usage: _Usage, quota: Quota) -> _Kn
     if usage.is_exceeded:
         return None
     if quota in _LOCATION_SCANNERS:
-        scan = _LOCATION_SCANNERS[quota](found)
-        return _Known(scan, sum(len(word.text) for line in scan.lines for word in line))
+        digest = hashlib.sha256(found.encode(errors="surrogatepass")).digest()
+        if digest not in usage.by_digest:
+            scan = _LOCATION_SCANNERS[quota](found)
+            usage.by_digest[digest] = _Known(scan, sum(len(word.text) for line in scan.lines for word in line))
+        return usage.by_digest[digest]
     try:
         return _Known(usage.scanner.scan(found, MAX_WORDS), len(found))
     except TextTooLarge:
