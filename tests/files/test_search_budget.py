@@ -16,6 +16,8 @@ from agent.files.references.budget import BudgetExceeded, Limits, checkpoint, fi
 from agent.files.references.guard import FIRST_BACKOFF
 from tests.files.small_store import URL, make_site
 from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
 from tests.support.machine.store_files import put
 
 UNUSED = "/head/files/unused"
@@ -83,6 +85,38 @@ def test_memory_is_charged_to_the_path_that_takes_it():
         ):
             spin()
     assert caught.value.path == "big"
+    assert caught.value.is_memory
+
+
+class ExhaustingFiles(MemoryFiles):
+    """Notes the texts that are read. At `last.ks`, a search exceeds its budget once."""
+
+    def __init__(self, error):
+        super().__init__()
+        self.errors = [error]
+        self.opened = []
+
+    async def read_texts(self, paths, limit):
+        if "last.ks" in paths and self.errors:
+            raise self.errors.pop()
+        self.opened += paths
+        return await super().read_texts(paths, limit)
+
+
+@pytest.mark.parametrize(
+    ("is_memory", "limits", "readings"), [(False, Limits(), 1), (True, Limits(), 2), (False, Limits(memory=0), 2)]
+)
+async def test_a_retry_goes_on_from_the_texts_that_were_read_unless_memory_is_short(is_memory, limits, readings):
+    store = ExhaustingFiles(BudgetExceeded("its limit", "last.ks", is_memory=is_memory))
+    for name, text in {"first.ks": f"%include {URL}/last.ks", "last.ks": "text", "old.iso": "\0"}.items():
+        store.put(name, text.encode())
+    setup = FilesSetup(store, SetReferences({"first.ks"}))
+    setup.all_references.guard.limits = limits
+    with pytest.raises(Unavailable, match="its limit"):
+        await setup.unused()
+    setup.clock.move(FIRST_BACKOFF)
+    assert await setup.unused() == ["old.iso"]
+    assert store.opened.count("first.ks") == readings
 
 
 def test_retries_stay_below_the_limit_of_the_unit_even_if_no_memory_comes_back():

@@ -51,10 +51,11 @@ class Limits(NamedTuple):
 class BudgetExceeded(Exception):
     """`limit` describes what was used up. `path` cost most; it is empty if the objects did."""
 
-    def __init__(self, limit: str, path: str) -> None:
+    def __init__(self, limit: str, path: str, *, is_memory: bool = False) -> None:
         super().__init__(limit, path)
         self.limit = limit
         self.path = path
+        self.is_memory = is_memory
 
 
 class Budget:
@@ -87,7 +88,7 @@ class Budget:
         self._bytes_by_path[self.path] += growth
         if self._peak > self._max_peak:
             limit = f"{format_bytes(self._limits.memory)} of memory"
-            raise BudgetExceeded(limit, find_costliest(self._bytes_by_path))
+            raise BudgetExceeded(limit, find_costliest(self._bytes_by_path), is_memory=True)
         if self._seconds > self._limits.processor_time:
             limit = f"{format_duration(self._limits.processor_time)} of processor time"
             raise BudgetExceeded(limit, find_costliest(self._seconds_by_path))

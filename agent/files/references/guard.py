@@ -65,13 +65,17 @@ class SearchGuard:
                         raise
             except BudgetExceeded as err:
                 reason = _explain(err)
+                lacks_memory = err.is_memory
             # Outside of the handler, whose traceback holds all the memory of the search.
             backoff = FIRST_BACKOFF
             if last and self._clock.monotonic() < last.until + FIRST_BACKOFF:  # The retry has failed too.
                 backoff = min(2 * last.backoff, MAX_BACKOFF)
             self._failure = _Failure(reason, settings, backoff, self._clock.monotonic() + backoff)
-            self._release()
             await asyncio.to_thread(_free_memory)
+            # The next attempt goes on from the cache. Only a success prunes it, so timeouts must not let it pile up.
+            if lacks_memory or self.limits.is_memory_tight():
+                self._release()
+                await asyncio.to_thread(_free_memory)
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
 
