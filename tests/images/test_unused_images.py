@@ -11,10 +11,14 @@ from uuid import UUID
 import pytest
 
 from agent.files.platform.objects import PlatformObject
+from agent.files.unused.file_service import SCAN_INTERVAL
 from agent.images.references.urls import ImagesByKey, UrlsInFiles
+from agent.images.usage.service import UsageService
+from agent.images.usage.store_usage import StoreUsageMeter
 from agent.images.usage.unused_rules import find_unused
 from agent.records.record import Kind, Record
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
+from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
 
 A, B, C, D = (letter * 32 for letter in "abcd")
@@ -149,6 +153,45 @@ async def test_the_usage_counts_each_byte_once(site: ImageSite) -> None:
         "trash": (1, 64),
     }
     assert 127 * BLOCK + usage["other"] + usage["free"] == usage["size"]
+
+
+class SlowClock(StillClock):
+    """So many seconds pass between two readings."""
+
+    def __init__(self, step: float) -> None:
+        super().__init__()
+        self._step = step
+
+    def monotonic(self) -> float:
+        self.move(self._step)
+        return super().monotonic()
+
+
+@pytest.mark.parametrize(("took", "scans"), [(0.1, 1), (3, 3), (60, 6)])
+async def test_the_scans_measure_a_slow_store_less_often(site: ImageSite, took: float, scans: int) -> None:
+    clock = SlowClock(took)
+    meter = StoreUsageMeter(UsageService(site.watch, site.files, site.references, site.clock), site.files, clock)
+    await meter.measure_if_due(await site.files.find_unused())
+    site.write("stray")
+    for _ in range(scans):
+        assert meter.last_usage.unused_files.files == 0
+        clock.move(SCAN_INTERVAL)
+        await meter.measure_if_due(await site.files.find_unused())
+    assert meter.last_usage.unused_files.files == 1
+    site.write("another")
+    assert (await meter.measure()).unused_files.files == 2
+
+
+async def test_a_scan_that_does_not_measure_still_notices_an_image_in_a_text(site: ImageSite) -> None:
+    usage = UsageService(site.watch, site.files, site.references, site.clock)
+    meter = StoreUsageMeter(usage, site.files, SlowClock(60))
+    uid = await site.add_image("live")
+    await site.add_bootconfig("boot", cmdline="ks=http://head/node.ks")
+    await meter.measure_if_due(await site.files.find_unused())
+    assert len((await site.watch.observe()).unused) == 1
+    (site.store / "node.ks").write_text(f"liveimg --url=http://head/image/{uid}/content\n")
+    await meter.measure_if_due(await site.files.find_unused())
+    assert not (await site.watch.observe()).unused
 
 
 async def test_files_that_only_free_text_keeps_are_listed_with_the_field(site: ImageSite) -> None:

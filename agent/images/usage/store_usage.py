@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Collection
 
+from agent.base.environment import Clock
 from agent.files.references.search import ReferenceSearch
 from agent.files.unused.file_service import FileService
 from agent.files.unused.finder import SearchResult
@@ -13,15 +15,29 @@ from agent.images.usage.image_files import find_booted_files
 from agent.images.usage.service import UsageService
 from agent.images.wire import Share, StoreUsage
 
+REST_FACTOR = 500
+"""After a measurement, the periodic scans do without one for so many times as long as it took."""
+MAX_REST = 3600.0
+"""Seconds."""
+
 
 class StoreUsageMeter:
     """Divides the store's disk into booted files, unused images, unused files, kept files and the trash."""
 
-    def __init__(self, usage: UsageService, files: FileService) -> None:
+    def __init__(self, usage: UsageService, files: FileService, clock: Clock) -> None:
         self._usage = usage
         self._files = files
+        self._clock = clock
+        self._due = -math.inf
         self.last_usage: StoreUsage | None = None
         """The last result of `measure`, for the metrics."""
+
+    async def measure_if_due(self, result: SearchResult) -> None:
+        """Measure for the metrics. That takes the status of each file, so it is done less often where it is slow."""
+        if self._clock.monotonic() >= self._due:
+            await self.measure(result)
+        else:  # It also tells the watch of the images what this search has found.
+            await self._usage.find_unused(result.references)
 
     async def measure(self, result: SearchResult | None = None) -> StoreUsage:
         """Measure the shares. `result` is that of a search that has just ended. Without it, scan the store.
@@ -31,6 +47,7 @@ class StoreUsageMeter:
         result = result or await self._files.find_unused()
         search = result.references
         _, _, removable = await self._usage.find_unused(search)
+        started = self._clock.monotonic()
         booted_files = await asyncio.to_thread(find_booted_files, search)
         other_files = (filename for filename in search.list_files() if filename not in booted_files)
         booted_bytes, other_bytes = await self._files.space.count(booted_files, other_files)
@@ -49,6 +66,8 @@ class StoreUsageMeter:
         disk = await self._files.disk_usage()
         outside_shares = max(0, disk.size - disk.free - sum(share.bytes for share in shares))
         self.last_usage = StoreUsage(*shares, outside_shares, disk.free, disk.size)
+        now = self._clock.monotonic()
+        self._due = now + min(MAX_REST, REST_FACTOR * (now - started))
         return self.last_usage
 
     async def measure_directory(self, name: str) -> DirectoryUsage:
