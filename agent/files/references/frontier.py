@@ -131,7 +131,8 @@ class Frontier:
                 self.queue_for_locations(top, (path for path in paths if not index.targets_of(path)))
             # An export of `opt` does not make scripts of the sources below it.
             edge = match._replace(is_explicit=False) if is_software else match
-            for path in paths:
+            is_selective = not (takes_all or is_small or is_whole)
+            for path in filter(is_boot_file, paths) if is_selective else paths:
                 if is_package(path) or index.targets_of(path) or is_rsync_leftover(path):
                     continue
                 is_text = takes_all or is_boot_file(path)

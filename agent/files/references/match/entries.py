@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
-from functools import cached_property
+from functools import cache, cached_property
 
+from agent.files.batches import batches
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.packages import is_package
 from agent.files.references.match.scope import SHELL_SCRIPTS, Scope, Zone
@@ -25,9 +26,11 @@ class Entries:
     def by_name(self) -> dict[str, list[str]]:
         """The paths by their folded last part."""
         by_name: dict[str, list[str]] = {}
-        for path in self.paths:
-            checkpoint(path)
-            by_name.setdefault(fold(name_of(path)), []).append(path)
+        fold_once = cache(fold)  # All roots have the same names.
+        for batch in batches(self.paths):
+            checkpoint(batch[0])
+            for path in batch:
+                by_name.setdefault(fold_once(name_of(path)), []).append(path)
         return by_name
 
     def find(self, name: str) -> frozenset[str]:
