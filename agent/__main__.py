@@ -41,6 +41,11 @@ def build_parser() -> argparse.ArgumentParser:
         help="check the configuration and exit; as root, also check that the agent can read it",
     )
     parser.add_argument(
+        "--quiet",
+        action="store_true",
+        help="with --check-config: print no error for a head that is only not set up yet",
+    )
+    parser.add_argument(
         "--dev",
         nargs="?",
         const="",
@@ -67,7 +72,10 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
             check_readable(arguments.config, AGENT_USER)
             check_port_changes(config, arguments.config)
     except ConfigError as err:
-        if isinstance(err, UidMissing) and not err.is_denied and (hint := suggest_dev(arguments.config)):
+        is_new = isinstance(err, UidMissing) and not err.is_denied
+        if is_new and arguments.check_config and arguments.quiet:
+            return os.EX_CONFIG
+        if is_new and (hint := suggest_dev(arguments.config)):
             print_sanitized(
                 f"clusterware-head-agent: {arguments.config} does not exist, and systemd is not running: {hint}"
             )

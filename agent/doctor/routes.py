@@ -30,7 +30,7 @@ MAX_REPORT_AGE = 5.0
 """Seconds for which all event streams share one report."""
 
 
-@Route(SHOW_REPORT, RouteAccess.KNOWN_HEAD)
+@Route(SHOW_REPORT, RouteAccess.KNOWN_HEAD, is_polled=True)
 async def show_report(request: RequestContext, doctor: Doctor) -> Result[Report]:
     """Show the findings and measurements of this head. Only the Unix socket shows paths."""
     return Result(_for_caller(request, await doctor.examine(local=request.caller.local)))

@@ -121,6 +121,8 @@ class RequestLogger:
             if status < 400 and entry.is_write:
                 audit = entry.route.audit if entry.route else None
                 log.info("Change applied", **fields, wording=audit.choose_wording(fields) if audit else None)
+            elif status < 400 and entry.route and entry.route.is_polled:
+                log.debug("Request forwarded between heads", **fields)
             elif status < 400:
                 log.info("Request forwarded between heads", **fields)
         elif (error.code, status) == ("not-ready", 503) or entry.is_between_agents or self._is_transient(entry, error):

@@ -74,6 +74,8 @@ class Route(Generic[Data]):
     """The route changes nothing, although its method is not GET."""
     has_transient_refusals: bool = False
     """Heads repeat the request, and are denied while they join, leave or restart. Only lasting denials are logged."""
+    is_polled: bool = False
+    """`cw-headctl status` reads it from other heads. Its forwarded reads are routine, and logged only for debugging."""
     audit: Audit | None = None
     """The words of its audit line. Every route that can change something needs them."""
     handler: Handler = _no_handler

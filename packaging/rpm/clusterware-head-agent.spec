@@ -149,7 +149,10 @@ fi
 if [ $1 -eq 1 ] && [ ! -e /usr/local/lib/systemd/system/%{name}.service ]; then
     systemctl --no-reload preset %{name}.socket %{name}.service || :
 fi
-if %{name} --check-config > /dev/null; then
+# A new head has no uid yet, and that is no error.
+quiet=
+[ $1 -ne 1 ] || quiet=--quiet
+if %{name} --check-config $quiet > /dev/null; then
     # %%posttrans restarts the service.
     output=$(cw-headctl config apply) || [ $? -eq 3 ] || status=1 # 3: something is left to do
     printf '%%s\n' "$output" | sed -n -e '/^To do: systemctl re\(start\|load\) %{name}.service$/d' -e '/^To do: /p' >&2

@@ -46,6 +46,18 @@ def test_an_invalid_configuration_is_status_78(tmp_path: Path, check: bool) -> N
     assert "[log] level" in done.stderr
 
 
+@pytest.mark.parametrize(
+    ("settings", "options", "error"),
+    [("", [], "uid: is not set"), ("", ["--quiet"], ""), ("[log]\nlevel = loud\n", ["--quiet"], "[log] level")],
+)
+def test_a_quiet_check_omits_only_that_the_head_is_not_set_up(tmp_path, settings, options, error):
+    path = tmp_path / "head-agent.ini"
+    path.write_text(f"[head]\nbase_ini = {tmp_path}/base.ini\n{settings}")
+    done = ran("--config", str(path), "--check-config", *options)
+    assert (done.returncode, bool(done.stderr)) == (78, bool(error))
+    assert error in done.stderr
+
+
 def test_systemd_is_told_about_start_and_stop(tmp_path: Path) -> None:
     with started(configure(tmp_path)) as daemon:
         assert daemon.heard() == {"READY": "1"}

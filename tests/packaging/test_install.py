@@ -36,9 +36,7 @@ def test_an_unconfigured_head_gets_the_command_to_run(boot: Callable[[], Head], 
     output = dpkg(head, current).stderr.splitlines()
 
     assert (state(head)[0], active(head), enabled(head)) == ("ii", ["inactive"] * 2, ["disabled"] * 2)
-    why, todo = (line for line in output if line.startswith(NAME))
-    assert "[head] uid: is not set, and /opt/scyld/clusterware/conf/base.ini" in why
-    assert "Run: cw-headctl setup" in why
+    (todo,) = (line for line in output if line.startswith(NAME))
     head.run("sh", "-c", todo.partition("To configure and start it: ")[2])
     assert (answering(head), enabled(head)) == (__version__, ["enabled"] * 2)
 

@@ -94,7 +94,7 @@ def test_a_day_of_an_operator(boot: Callable[[], Head], current: Path) -> None:
 
 
 def _first_configuration(head: Head, output: str) -> None:
-    assert "[head] uid: is not set" in output
+    assert "is not set" not in output
     assert active(head) == ["inactive"] * 2
     assert "[head] uid: is not set" in said(head, "cw-headctl doctor", status=UNREACHABLE)
     assert "To configure and start it: cw-headctl setup" in output

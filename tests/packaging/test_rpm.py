@@ -92,6 +92,7 @@ def test_the_rpm_from_its_installation_to_its_removal(
 ) -> None:
     (package,) = built.glob(f"{NAME}-{__version__}-1.el9.*.rpm")
     file = put(head, package)
+    check_a_new_head_only_gets_the_next_command(head, file)
     platform(head)
     check_an_image_follows_presets(head, file)
 
@@ -136,6 +137,14 @@ def test_the_rpm_from_its_installation_to_its_removal(
 
     check_an_upgrade_removes_the_former_module(head, file)
     check_a_refused_selinux_module_is_reported(head, file)
+
+
+def check_a_new_head_only_gets_the_next_command(head, file):
+    errors = rpm(head, "--install", file).stderr
+
+    said = [line for line in errors.splitlines() if line.startswith(NAME)]
+    assert said == [f"{NAME}: to configure and start it: cw-headctl setup"]
+    rpm(head, "--erase", NAME)
 
 
 def check_an_image_follows_presets(head: Head, file: str) -> None:

@@ -143,6 +143,18 @@ async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
     assert (there["peer"], there["on_behalf_of"]) == (first.uid, f"uid {os.getuid()} on head {first.uid}")
 
 
+@pytest.mark.parametrize(
+    ("path", "level"),
+    [("/head/doctor", "debug"), ("/head/services", "debug"), ("/head/files/trash", "info")],
+)
+async def test_only_the_reads_of_status_are_logged_for_debugging(heads, path, level):
+    first, second = heads
+    with log_lines() as lines:
+        status, _ = await first.ask("GET", path, headers={"X-Head": second.uid})
+    levels = [line["log_level"] for line in lines if line["event"] == "Request forwarded between heads"]
+    assert (status, levels) == (200, [level, level])
+
+
 async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:

@@ -42,6 +42,8 @@ class Labelled:
 
     label: str
     text: Text | Command
+    may_cut: bool = False
+    """A terminal leaves out the words that do not fit one line."""
 
 
 @dataclass(frozen=True, init=False)
@@ -128,8 +130,8 @@ def map_messages(block: T, change: Callable[[Message], Message]) -> T:
             changed = message.parts[0] if len(message.parts) == 1 else message
         case Message():
             changed = change(block)
-        case Labelled(label, text):
-            changed = Labelled(label, map_messages(text, change))
+        case Labelled():
+            changed = replace(block, text=map_messages(block.text, change))
         case Variant():
             changed = Variant(map_messages(block.in_pipe, change), *map_messages(block.on_screen, change))
         case Diagnostic(line):

@@ -41,6 +41,7 @@ _COLOURS = {
 _STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.split()}
 _HEAD_POSITIONS = {(CTL, "--head"): 2, (CTL, "heads"): 3}
 """The index of the word that names a head, by the first words of a command."""
+_CUT = " ..."
 _WORD = re.compile(r"( *)((?:`[^`]{1,60}`|\d (?=(?:[KMGT]iB|B|s|min|h|%)(?!\w))|[^ ])+)")
 """A word with the spaces before it. A number with its unit, and a short text in backquotes, count as one word."""
 
@@ -106,6 +107,10 @@ class Terminal:
         label = self._printable(line.label)
         if isinstance(line.text, Command) and not label.strip():
             yield self._command(line.text, label)
+            return
+        if line.may_cut:
+            first, *rest = self._wrap(self._sentence(Message.of(line.text).parts), cell_len(label + _CUT))
+            yield Text(label + first + (_CUT if rest else ""))
             return
         steps = list(Message.of(line.text).split()) or [((), None)]
         for index, (parts, command) in enumerate(steps):

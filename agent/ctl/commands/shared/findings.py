@@ -14,6 +14,7 @@ from agent.ctl.display.formats import format_count
 from agent.doctor.finding import Finding, FindingAction, Level
 
 _INDENT = " " * 9
+_IGNORED = "ignored  "
 
 
 class AgentReport(NamedTuple):
@@ -47,15 +48,19 @@ def _read_finding(given: Mapping[str, Any]) -> Finding:
 
 
 def format_findings(findings: Iterable[Finding]) -> list[Line]:
-    """Return a line for each finding, and below it a line with the next steps."""
+    """Return a line for each finding, and below it a line with the next steps, unless it is ignored."""
     return [line for finding in findings for line in _format_finding(finding)]
 
 
 def _format_finding(finding: Finding) -> Iterator[Line]:
-    level = "ignored" if finding.ignored else finding.level
     id_ = f" [{finding.id}]" if finding.id else ""
     subject = Message.join(", ", map(head, finding.subject.split(", ")))  # What is not a head keeps its text.
-    yield Labelled(f"{level:<8} ", Message("{}, {}: {}{}", finding.check, subject, finding.description, id_))
+    sentence = Message("{}, {}: {}{}", finding.check, subject, finding.description, id_)
+    if finding.ignored:
+        id_first = Message("{}, {}{}: {}", finding.check, subject, id_, finding.description)
+        yield Variant(Labelled(_IGNORED, sentence), Labelled(_IGNORED, id_first, may_cut=True))
+        return
+    yield Labelled(f"{finding.level:<8} ", sentence)
     for line in finding.journal:
         yield Labelled(f"{_INDENT}| ", line)
     if finding.todo:

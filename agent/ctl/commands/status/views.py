@@ -160,11 +160,7 @@ def _describe_services(status: Status) -> Iterator[Block]:
 
 def _summarize(status: Status) -> Iterator[Line]:
     yield _format_verdict(status)
-    yield from format_findings(status.problems)
-    if status.ignored:
-        yield ""
-        yield "Ignored (to undo: --unignore ID):"
-        yield from format_findings(status.ignored)
+    yield from format_findings([*status.problems, *status.ignored])
 
 
 def _format_verdict(status: Status) -> str:
