@@ -100,7 +100,7 @@ build/lib/installed: packaging/locks/agent.lock packaging/scripts/fetch-librarie
 
 # Only the tests of a release need Cockpit, a browser, and what a node boots with.
 test-release test-against-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
-test-release test-against-release: build/units/postfix build/units/postgresql-common
+test-release test-against-release: build/units/postfix build/units/postgresql-common build/keepalived
 .venv/release: packaging/locks/release.lock | .venv/installed release-packages
 	@$(pip_install) --requirement packaging/locks/release.lock
 	@touch $@
@@ -149,10 +149,15 @@ build/repository: tests/setup/fetch-repository | .venv/release
 	$(say) 'Fetching the packages that the manual installs'
 	@tests/setup/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
 
+build/keepalived: | packages
+	$(say) 'Fetching keepalived, for a floating address'
+	@tests/setup/fetch-repository $@ --no-install-recommends keepalived
+
 build/daemons: | release-packages
 	$(say) 'Fetching the daemons whose failures are recorded'
 	@tests/setup/fetch-repository $@ --no-install-recommends apache2 bind9 chrony dnsmasq haproxy isc-dhcp-server \
-	    gunicorn mariadb-server mosquitto munge nginx openssh-server redis-server slurmctld squid tftpd-hpa
+	    default-jre-headless gunicorn keepalived mariadb-server mosquitto munge nginx openssh-server redis-server slapd \
+	    slurmctld squid tftpd-hpa tomcat10
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'

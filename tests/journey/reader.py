@@ -31,16 +31,24 @@ class Reader:
         self.faults: list[str] = []
         self._explained: list[re.Pattern[str]] = []
         self._seen: set[str] = set()
+        self._task = ""
 
     @contextlib.contextmanager
     def reads(self, name: str) -> Iterator[Page]:
         """Follow a page. Afterwards all of it was used, `status` is well, and the manual explains each warning."""
-        print(f"\n=== {name}")
-        self.page = Page(name)
+        with self.works(name):
+            self.page = Page(name)
+            yield self.page
+            for unused in self.page.unused:
+                self.note(f"not followed: {unused}")
+
+    @contextlib.contextmanager
+    def works(self, task: str) -> Iterator[None]:
+        """Afterwards `status` is well, and the journal has no warning but those that she expects meanwhile."""
+        print(f"\n=== {task}")
+        self._task = task
         self._explained = []
-        yield self.page
-        for unused in self.page.unused:
-            self._note(f"not followed: {unused}")
+        yield
         self.looks_at_the_heads()
         for head in self.installed:
             log_out(head)
@@ -51,10 +59,10 @@ class Reader:
             try:
                 wait_for(lambda head=head: _is_well(head), "a good status", SECONDS, 1)
             except TimeoutError:
-                self._note(type_command(head, "cw-headctl status").screen)
+                self.note(type_command(head, "cw-headctl status").screen)
             for warning in self._read_warnings(head):
                 if not any(pattern.search(warning) for pattern in self._explained):
-                    self._note(warning)
+                    self.note(warning)
 
     def types(
         self, words: str, on: Head | None = None, *, status: int = 0, own: Mapping[str, str] | None = None
@@ -77,7 +85,7 @@ class Reader:
         print(f"{user}@{on.name}: {command}\n{typed.screen[-3000:]}", flush=True)
         assert "Traceback" not in typed.screen
         if typed.status != status:
-            self._note(f"{on.name}: exit {typed.status}: {command}\n{typed.screen[-1500:]}")
+            self.note(f"{on.name}: exit {typed.status}: {command}\n{typed.screen[-1500:]}")
         return typed.screen
 
     def skips(self, *commands: str, because: str) -> None:
@@ -101,9 +109,9 @@ class Reader:
                 text += f"\n{section}\n"
         head.path(CONFIG).write_text(text)
 
-    def _note(self, fault: str) -> None:
+    def note(self, fault: str) -> None:
         print(f"FAULT {fault}")
-        self.faults.append(f"{self.page.name}: {fault}")
+        self.faults.append(f"{self._task}: {fault}")
 
     def _read_warnings(self, head: Head) -> list[str]:
         head.run("journalctl", "--sync")

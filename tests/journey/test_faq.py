@@ -8,10 +8,22 @@ from tests.journey.shell import WORK, type_command
 from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, Cluster, everywhere
 from tests.support.heads.head import wait_for
+from tests.support.heads.layers import CHECKOUT
+from tests.support.heads.network import NETWORK
 
 pytestmark = pytest.mark.release
 
 BOOT_DIRECTORY = "/srv/boot"
+FLOATING = f"{NETWORK}.200"
+KEEPALIVED = f"""vrrp_instance heads {{
+    interface eth0
+    virtual_router_id 51
+    priority %d
+    virtual_ipaddress {{
+        {FLOATING}/24
+    }}
+}}
+"""
 
 
 def follow(head, *commands):
@@ -66,3 +78,34 @@ def test_a_renamed_head_stays_in_its_cluster():
         everywhere(cluster.heads, is_well, "a good status", SECONDS)
         by_name = ("--resolve", f"mgmt1:{PORT}:{renamed.address}", f"https://mgmt1:{PORT}/healthz")
         assert renamed.run("curl", "--fail", "--cacert", f"{STATE}/ca.pem", *by_name, check=False).returncode == 0
+
+
+@pytest.mark.fetched("keepalived")
+def test_a_floating_address_serves_a_join_and_outlasts_a_power_failure():
+    with Heads() as run:
+        first, second, third = run.boot_all("head1", "head2", "head3")
+        cluster = Cluster(run, config=f"[api]\nnames = {FLOATING}\n")
+        cluster.start([first, second])
+        for head, priority in ((first, 150), (second, 100)):
+            head.write("/etc/keepalived/keepalived.conf", KEEPALIVED % priority)
+            for package in (CHECKOUT / "build/keepalived").glob("*.deb"):
+                head.write(f"/root/{package.name}", package.read_bytes())
+            head.run("sh", "-ec", "dpkg --install /root/*.deb; systemctl start keepalived", timeout=120)
+        third.start_agent(cluster.config)
+
+        def is_answered_by(head):
+            request = ("curl", "--max-time", "2", "--cacert", "/dev/stdin", f"https://{FLOATING}:{PORT}/head/peerurl")
+            return head.uid in third.run(*request, stdin=certificates, check=False).stdout
+
+        certificates = first.run("cw-headctl", "ca").stdout
+        wait_for(lambda: is_answered_by(first), "the first head to have the address", SECONDS)
+        third.run("sh", "-c", first.run("cw-headctl", "token", "--join").stdout.replace(first.address, FLOATING))
+        cluster.heads.append(third)
+        cluster.settled()
+        assert FLOATING not in str([head["url"] for head in third.api("GET", "/heads").data.values()])
+
+        run.power_off(first)
+
+        wait_for(lambda: is_answered_by(second), "the second head to have the address", SECONDS)
+        wait_for(lambda: first.uid in str(third.api("GET", "/heads/down").data), "the first head to be down", SECONDS)
+        assert third.api("POST", "/images", {"name": "afterwards"}).status == 201

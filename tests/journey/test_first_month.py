@@ -16,6 +16,7 @@ from tests.journey.machines import boot_machines
 from tests.journey.page import Page
 from tests.journey.reader import SECONDS, Reader
 from tests.journey.shell import OPERATOR, WORK
+from tests.journey.week import CRON_JOB, STORE, Week
 from tests.support.booted import packages
 from tests.support.booted.installing import NAME, answering
 from tests.support.booted.qemu_node import add_port, boot_node
@@ -29,14 +30,11 @@ pytestmark = [
     pytest.mark.release,
     pytest.mark.alone,  # On a busy machine, the agent rightly warns that it is slow.
     pytest.mark.timeout(1800),
-    pytest.mark.programs("qemu-system-x86_64", "mksquashfs"),
+    pytest.mark.programs("qemu-system-x86_64", "mksquashfs", "rsync"),
 ]
 
 NEXT_VERSION = re.sub(r"\.(\d+)\.", lambda minor: f".{int(minor[1]) + 1}.", __version__)
-STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
-CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PATH=/usr/bin:/bin sh 2>&1"
-"""Runs the job of monitor.md as cron does. Its output would be the mail."""
 # On a slow machine, a state that she causes lasts long enough for its finding to be logged.
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head|Finding raised.*cause=(head|member)-down"
 MEMBERSHIP = (  # The run that confirms a finding of one join may meet her next join.
@@ -77,6 +75,8 @@ def test_the_first_month(tmp_path):
         for name, follow in pages.items():
             with month.she.reads(name) as page:
                 follow(page)
+            if follow == month.clean_up:  # Now the heads have all that a site runs every week.
+                Week(run, month.she, heads).live()
     assert not month.she.faults, "\n\n".join(month.she.faults)
 
 

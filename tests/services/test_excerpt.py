@@ -14,10 +14,11 @@ from agent.services.journal.excerpt import MAX_LINES, Excerpt, merge_excerpts, s
 from agent.services.journal.logged_errors import select_errors
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.systemd.units import Unit
-from tests.services.daemons.faults import DAEMONS
-from tests.services.daemons.recording import parse_line, read_failures
+from tests.services.daemons.faults import DAEMONS, HEALTHY
+from tests.services.daemons.recording import STARTS, parse_line, read_failures
 
 FAILURES = {(failure.daemon, failure.fault): failure for failure in read_failures()}
+RUNNING = {(start.daemon, start.fault): start for start in read_failures(STARTS)}
 MISQUOTED = {("slurmctld", "busy port"), ("ssh", "open permissions"), ("mosquitto", "busy port")}
 EXITED = Unit("x.service", active_state="failed", result="exit-code", invocation_id="1")
 STARTED = f"0 6 systemd:{ids.STARTED} Started"
@@ -59,6 +60,30 @@ def test_the_line_of_a_reload_command_can_reach_the_journal_before_that_of_syste
 
 def test_each_fault_is_recorded():
     assert set(FAILURES) == {(daemon.unit, fault) for daemon in DAEMONS for fault in daemon.faults}
+    assert set(RUNNING) == {(daemon.unit, fault) for daemon in DAEMONS for fault in (HEALTHY, *daemon.survived)}
+
+
+@pytest.mark.parametrize("name", RUNNING, ids=" ".join)
+def test_a_daemon_that_keeps_running_shows_its_fault_and_a_healthy_one_no_error(name):
+    errors = select_errors(RUNNING[name].entries, since=0)
+    assert RUNNING[name].is_named_in(errors), errors
+
+
+@pytest.mark.parametrize("priority", "4567")
+@pytest.mark.parametrize("text", ["(/etc/a.conf: Line 5) Unknown keyword 'b'", "cannot open db: Permission denied"])
+def test_a_system_error_or_a_position_counts_at_any_priority(priority, text):
+    entries = run(f"0 {priority} syslog reading the configuration", f"0 {priority} syslog {text}", "1 6 syslog bye")
+    assert select_errors(entries, since=0) == (text,)
+    assert select_excerpt(EXITED, [*entries, parse_line(exit_at(2))]).quotes == (text,)
+
+
+@pytest.mark.parametrize("indent", ["", "\t"])
+def test_the_frames_of_a_java_stack_trace_are_no_errors(indent):
+    frames = [f"at java.base/sun.nio.ch.Net.bind(Net.java:{number})" for number in range(20)]
+    frames += ["at a.B$C.<init>(Native Method)", "at a.ErrorHandler.fail(Unknown Source) ~[a.jar:1]", "... 12 more"]
+    lines = ["Failed to start", *(indent + frame for frame in frames), "Caused by: a.BindException: no socket"]
+    entries = run(*(f"0 2 syslog {line}" for line in lines))
+    assert select_errors(entries, since=0) == (lines[0], lines[-1])
 
 
 @pytest.mark.parametrize("name", FAILURES, ids=" ".join)

@@ -69,6 +69,11 @@ _ERROR_WORDS = re.compile(
 )
 """The last resort, for a program that gives its lines no level."""
 _PYTHON_FRAME = re.compile(r'File ".*", line \d+(?:, in \S+)?$')
+_JAVA_FRAME = re.compile(
+    r"\s*at [\w$./@<>-]+\((?:[\w$-]+\.\w+(?::\d+)?|Native Method|Unknown Source)\)"
+    r"|\s*\.\.\. \d+ (?:more|common frames)"
+)
+"""journald strips the indentation from a line that comes by syslog."""
 _PYTHON_EXCEPTION = re.compile(r"[A-Za-z_][\w.<>]*(?::(?: |$)|$)")
 
 
@@ -88,6 +93,8 @@ def rate_lines(entries: Iterable[Entry], max_length: int = MAX_LINE_LENGTH) -> l
         if _PYTHON_FRAME.match(line.text) or (pid in in_traceback and raw[0].isspace()):
             in_traceback.add(pid)
             line = line._replace(severity=Severity.INFO, evidence=Evidence.NONE)  # Source code, whatever it says.
+        elif _JAVA_FRAME.match(raw):
+            line = line._replace(severity=Severity.INFO, evidence=Evidence.NONE)
         elif pid in in_traceback:
             in_traceback.remove(pid)
             if _PYTHON_EXCEPTION.match(line.text) and line.severity is not Severity.WARNING:
@@ -108,6 +115,8 @@ def _find_severity(text: str, entry: Entry) -> Severity:
         return levels[0]
     if priority := _PRIORITIES.get(entry.get("PRIORITY", "")):
         levels.append(priority)
+    if max(levels, default=Severity.INFO) < Severity.ERROR and _has_detail(text):
+        return Severity.UNKNOWN  # Some daemons send all their errors with one low priority.
     # All that a program writes to its standard output or error has the priority `info`.
     has_own_priority = entry.get("_TRANSPORT") in ("syslog", "journal")
     return max(levels, default=Severity.INFO if has_own_priority else Severity.UNKNOWN)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -15,10 +15,16 @@ class Daemon:
     faults: dict[str, str]
     """Name -> the script that runs before the start."""
     setup: str = ":"
+    survived: dict[str, str] = field(default_factory=dict)
+    """Faults with which it keeps running."""
+    startup: float = 4.0
+    """Seconds for which a start is recorded if the daemon keeps running."""
 
 
 CRASH = "crash"
 """The fault of a daemon that has started well, and gets SIGSEGV."""
+HEALTHY = "healthy"
+"""A start without a fault."""
 
 FUNCTIONS = """
 hold() { systemd-run -q --unit=holder --socket-property=Listen$1=$2 sleep 60; }
@@ -54,6 +60,10 @@ mkdir -p /srv/portal; echo '{}' > /srv/portal/settings.json
 printf '%s\n' 'import json' 'settings = json.load(open("settings.json"))' 'app = print' > /srv/portal/portal.py
 printf '%s\n' [Service] Type=notify User=www-data WorkingDirectory=/srv/portal KillMode=mixed \
     'ExecStart=gunicorn -w 2 -b 127.0.0.1:8000 portal:app' > /etc/systemd/system/gunicorn.service
+"""
+_KEEPALIVED_SETUP = """
+printf '%s\n' 'vrrp_instance heads {' 'interface eth0' 'virtual_router_id 51' 'virtual_ipaddress {' 10.77.0.200/24 } } \
+    > /etc/keepalived/keepalived.conf
 """
 
 DAEMONS = (
@@ -234,4 +244,17 @@ DAEMONS = (
         {"busy port": "hold Stream 127.0.0.1:1883"},
         "echo 'listener 1883 127.0.0.1' > /etc/mosquitto/conf.d/site.conf",
     ),
+    Daemon(
+        "keepalived",  # It logs its errors with the priority info.
+        "/etc/keepalived",
+        {},
+        _KEEPALIVED_SETUP,
+        {"wrong option": "sed -i s/virtual_ipaddress/virtual_ipadress/ /etc/keepalived/keepalived.conf"},
+    ),
+    Daemon(
+        "slapd",  # It logs its errors with the priority debug.
+        "/etc/ldap /var/lib/ldap",
+        {"wrong permissions": "chown root: /var/lib/ldap/data.mdb", "busy port": "hold Stream 389"},
+    ),
+    Daemon("tomcat10", "/etc/tomcat10", {}, survived={"busy port": "hold Stream 8080"}, startup=30.0),
 )

@@ -9,8 +9,8 @@ import time
 from agent.services.journal.invocations import Entry, Invocation
 from agent.services.journal.reader import parse_entry
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
-from tests.services.daemons.faults import CRASH, DAEMONS, FUNCTIONS, Daemon
-from tests.services.daemons.recording import DIRECTORY, format_failure
+from tests.services.daemons.faults import CRASH, DAEMONS, FUNCTIONS, HEALTHY, Daemon
+from tests.services.daemons.recording import DIRECTORY, STARTS, format_failure
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
 from tests.support.heads.layers import CHECKOUT
@@ -41,13 +41,17 @@ def _read_journal(head: Head, *options: str) -> list[Entry]:
 
 
 def _record_fault(head: Head, daemon: Daemon, fault: str) -> str:
-    head.run("sh", "-ec", FUNCTIONS + daemon.faults[fault])
+    head.run("sh", "-ec", FUNCTIONS + {**daemon.faults, **daemon.survived, HEALTHY: ":"}[fault])
     since = f"--since=@{time.time():.6f}"
     head.systemctl("start", daemon.unit, check=False)
     if fault == CRASH:
         time.sleep(_UPTIME)
         head.systemctl("kill", "--kill-whom=main", "--signal=SEGV", daemon.unit)
-    wait_for(lambda: head.show(daemon.unit, "ActiveState") == "failed", f"{daemon.unit} to fail: {fault}", 30)
+    if fault in daemon.faults:
+        wait_for(lambda: head.show(daemon.unit, "ActiveState") == "failed", f"{daemon.unit} to fail: {fault}", 30)
+    else:
+        time.sleep(daemon.startup)
+        assert head.show(daemon.unit, "ActiveState") == "active", head.journal(daemon.unit)
     head.run("journalctl", "--sync")
     entries = _read_journal(head, since, f"--unit={daemon.unit}")
     names = match_unassigned(daemon.unit, _read_journal(head, f"--unit={daemon.unit}"))
@@ -60,12 +64,14 @@ def _record_fault(head: Head, daemon: Daemon, fault: str) -> str:
 def _record_daemon(head: Head, daemon: Daemon) -> None:
     head.write(f"/etc/systemd/system/{daemon.unit}.service.d/once.conf", _ONE_RUN)
     head.run("sh", "-ec", f"{daemon.setup}\nsystemctl daemon-reload; tar -cf /root/saved.tar {daemon.paths}")
-    failures = []
-    for fault in daemon.faults:
-        failures.append(_record_fault(head, daemon, fault))
-        head.run("sh", "-c", _RESTORE.format(unit=daemon.unit, paths=daemon.paths))
-    (DIRECTORY / f"{daemon.unit}.txt").write_text("\n".join(failures))
-    print(f"{daemon.unit}: {len(failures)} failures", flush=True)
+    for directory, faults in ((DIRECTORY, daemon.faults), (STARTS, (HEALTHY, *daemon.survived))):
+        runs = []
+        for fault in faults:
+            runs.append(_record_fault(head, daemon, fault))
+            head.run("sh", "-c", _RESTORE.format(unit=daemon.unit, paths=daemon.paths))
+        if runs:
+            (directory / f"{daemon.unit}.txt").write_text("\n".join(runs))
+    print(f"{daemon.unit}: {len(daemon.faults)} failures", flush=True)
 
 
 def _install_daemons(heads: Heads) -> Head:

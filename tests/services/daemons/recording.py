@@ -15,8 +15,11 @@ from pathlib import Path
 
 from agent.systemd.dbus_interface import format_exit
 from agent.systemd.units import Unit
+from tests.services.daemons.faults import HEALTHY
 
 DIRECTORY = Path(__file__).parent / "recorded"
+STARTS = DIRECTORY / "starts"
+"""The runs in which a daemon has started and keeps running, in the same format."""
 _INVOCATION = "1"
 
 
@@ -65,10 +68,13 @@ def parse_line(line: str, invocation: str = _INVOCATION) -> dict[str, str]:
     return entry | {"_TRANSPORT": transport.rstrip("?")}
 
 
-def read_failures() -> Iterator[Failure]:
-    """Yield all recorded failures."""
-    for daemon, causes in tomllib.loads((DIRECTORY.parent / "causes.toml").read_text()).items():
-        for text in re.split(r"(?m)^== ", (DIRECTORY / f"{daemon}.txt").read_text())[1:]:
+def read_failures(directory: Path = DIRECTORY) -> Iterator[Failure]:
+    """Yield all runs that are recorded in a directory."""
+    labels = tomllib.loads((DIRECTORY.parent / "causes.toml").read_text())
+    for path in sorted(directory.glob("*.txt")):
+        daemon = path.stem
+        causes = {HEALTHY: "", **labels[daemon]}
+        for text in re.split(r"(?m)^== ", path.read_text())[1:]:
             title, *lines = text.strip().splitlines()
             fault, result, main_exit = map(str.strip, title.split("|"))
             name = f"{daemon}.service"

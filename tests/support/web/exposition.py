@@ -7,7 +7,8 @@ import re
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -59,17 +60,52 @@ class Scraped:
         return {dict(has)[label] for found, has in self.series if found == name}
 
 
+@dataclass(frozen=True)
+class Period:
+    """What each head answers for some minutes, or None if it is off. `scraped_at` is a Unix time."""
+
+    scrapes: Sequence[Scraped | None]
+    minutes: int
+    scraped_at: float
+
+
 def list_firing(*scrapes: Scraped) -> list[dict[str, str]]:
     """The labels of the alerts that fire if the heads give these answers for 20 minutes."""
-    inputs = []
-    for number, scraped in enumerate(scrapes, start=1):
-        for (name, labels), value in {**scraped.series, ("up", frozenset()): 1}.items():
-            pairs = {"job": "clusterware-heads", "instance": f"h{number}", **dict(labels)}
-            selector = ",".join(f"{label}={json.dumps(text)}" for label, text in pairs.items())
-            offset = time.time() if name.endswith("timestamp_seconds") else 0  # promtool's clock begins at 0.
-            if not name.endswith("_bucket"):
-                inputs.append({"series": f"{name}{{{selector}}}", "values": f"{value - offset:f}+0x20"})
-    query = {"expr": 'ALERTS{alertstate="firing"}', "eval_time": "20m"}
+    return _evaluate([Period(scrapes, 21, time.time())], 'ALERTS{alertstate="firing"}')
+
+
+def list_firing_during(periods: Sequence[Period]) -> list[dict[str, str]]:
+    """The labels of the alerts that fire at any time if these periods follow each other."""
+    minutes = sum(period.minutes for period in periods)
+    return _evaluate(periods, f'count_over_time(ALERTS{{alertstate="firing"}}[{minutes}m])')
+
+
+def _list_samples(periods: Sequence[Period]) -> dict[str, dict[int, float]]:
+    """The value of each series by the minute."""
+    samples = defaultdict(dict)
+    start = 0
+    for period in periods:
+        for number, scraped in enumerate(period.scrapes, start=1):
+            series = scraped.series if scraped else {}
+            for (name, labels), value in {**series, ("up", frozenset()): int(scraped is not None)}.items():
+                pairs = {"job": "clusterware-heads", "instance": f"h{number}", **dict(sorted(labels))}
+                selector = ",".join(f"{label}={json.dumps(text)}" for label, text in pairs.items())
+                # promtool's clock begins at 0.
+                offset = period.scraped_at - 60 * start if name.endswith("timestamp_seconds") else 0
+                if not name.endswith("_bucket"):
+                    minutes = range(start, start + period.minutes)
+                    samples[f"{name}{{{selector}}}"] |= dict.fromkeys(minutes, value - offset)
+        start += period.minutes
+    return samples
+
+
+def _evaluate(periods: Sequence[Period], expression: str) -> list[dict[str, str]]:
+    minutes = range(sum(period.minutes for period in periods))
+    inputs = [
+        {"series": series, "values": " ".join(f"{values[at]:f}" if at in values else "stale" for at in minutes)}
+        for series, values in _list_samples(periods).items()
+    ]
+    query = {"expr": expression, "eval_time": f"{minutes[-1]}m"}
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
     with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
         json.dump({"rule_files": [str(RULES)], "tests": [test]}, file)
