@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator
 from functools import cache, cached_property
+from itertools import chain, filterfalse
 
 from agent.files.batches import batches
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.packages import is_package
 from agent.files.references.match.scope import SHELL_SCRIPTS, Scope, Zone
-from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
+from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.unused_rules import is_rsync_leftover
 
@@ -25,13 +27,13 @@ class Entries:
     @cached_property
     def by_name(self) -> dict[str, list[str]]:
         """The paths by their folded last part."""
-        by_name: dict[str, list[str]] = {}
+        by_name = defaultdict[str, list[str]](list)
         fold_once = cache(fold)  # All roots have the same names.
         for batch in batches(self.paths):
             checkpoint(batch[0])
             for path in batch:
-                by_name.setdefault(fold_once(name_of(path)), []).append(path)
-        return by_name
+                by_name[fold_once(path.rpartition("/")[2])].append(path)
+        return dict(by_name)
 
     def find(self, name: str) -> frozenset[str]:
         """Return what has this folded name."""
@@ -55,7 +57,7 @@ def list_recognized_software(index: StoreIndex, scope: Scope) -> Entries:
     """Return the files of the software in which only a whole name has a text searched."""
     software = (directory for directory in index.walk("") if scope.zone_of(directory) is Zone.SOFTWARE)
     recognized = (directory for directory in software if not scope.is_source_tree(directory))
-    return Entries(index, (path for directory in recognized for path in index.files.get(directory, ())))
+    return Entries(index, chain.from_iterable(index.files.get(directory, ()) for directory in recognized))
 
 
 def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_system: bool) -> Entries:
@@ -67,18 +69,17 @@ def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_sy
     zones = (Zone.OPEN, Zone.SYSTEM, Zone.SOFTWARE) if with_system else (Zone.OPEN,)
     directory_links = set(index.list_directory_links())
 
-    def iter_files() -> Iterator[str]:
+    def iter_groups() -> Iterator[Iterable[str]]:
         covered = set[str]()
         for directory in index.walk(""):
             if directory in kept or parent_of(directory) in covered or directory in scope.unsearched:
                 covered.add(directory)
             if directory not in covered:
-                yield from index.list_paths(directory)
+                yield index.list_paths(directory)
             elif scope.zone_of(directory) in zones or scope.is_source_tree(directory):
-                yield from [path for path in index.list_paths(directory) if not is_package(path)]
+                yield filterfalse(is_package, index.list_paths(directory))
             elif scope.zone_of(directory) is Zone.SOFTWARE:
-                yield from [path for path in index.list_paths(directory) if path.endswith(SHELL_SCRIPTS)]
+                yield [path for path in index.list_paths(directory) if path.endswith(SHELL_SCRIPTS)]
 
-    return Entries(
-        index, (path for path in iter_files() if path not in directory_links and not is_rsync_leftover(path))
-    )
+    files = filterfalse(directory_links.__contains__, chain.from_iterable(iter_groups()))
+    return Entries(index, filterfalse(is_rsync_leftover, files))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Set
+from functools import cache, partial
 from itertools import filterfalse, islice
 
 from agent.files.references.budget import checkpoint
@@ -37,6 +38,7 @@ class RootTexts:
         self._index = index
         self._scope = scope
         self._heads = heads
+        self._is_head = cache(partial(_is_head, heads=heads))
         self._taken = set[str]()
         """The directories, and the files that were kept without their directory."""
         self._with_examples = set[str]()
@@ -123,11 +125,6 @@ class RootTexts:
         targets = (target for file in files for target in index.targets_of(file) or (file,))
         return [target for target in targets if with_sources or not is_source(target)]
 
-    def _is_head(self, host: str) -> bool:
-        if _DRIVE.fullmatch(host):
-            return shorten_host(host) in self._heads
-        return may_be_head(host, self._heads) and not host.startswith(_LOOPBACK)
-
     def _is_searched(self, directory: str) -> bool:
         scope = self._scope
         if not scope.is_in_root(f"{directory}/"):
@@ -139,6 +136,12 @@ class RootTexts:
         if self._index.targets_of(path) or is_rsync_leftover(path) or is_package_index(path):
             return False
         return self._scope.may_read_locations(path)
+
+
+def _is_head(host: str, heads: Set[str]) -> bool:
+    if _DRIVE.fullmatch(host):
+        return shorten_host(host) in heads
+    return may_be_head(host, heads) and not host.startswith(_LOOPBACK)
 
 
 def _may_mean_source(match: Match, *, is_from_program: bool) -> bool:

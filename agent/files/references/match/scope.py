@@ -42,10 +42,12 @@ class Zone(Enum):
 
 def is_boot_file(path: str) -> bool:
     """Return whether installers or boot loaders read a file of this name."""
-    directory, _, name = f"/{path}".rpartition("/")
-    if name in ("user-data", "vendor-data"):
+    if path.endswith(_BOOT_FILE_ENDINGS):
         return True
-    return name.endswith(_BOOT_FILE_ENDINGS) or directory.endswith("/pxelinux.cfg")
+    if "-data" not in path and "pxelinux.cfg/" not in path:  # Nearly all files of a large store end here.
+        return False
+    directory, _, name = f"/{path}".rpartition("/")
+    return name in ("user-data", "vendor-data") or directory.endswith("/pxelinux.cfg")
 
 
 def spells_system_directory(path: str) -> bool:
@@ -65,6 +67,7 @@ class Scope:
         self.unsearched = set(unsearched)
         self._patterns = patterns
         self._roots = set(_find_root_file_systems(index))
+        self._root_by_directory: dict[str, str | None] = {}
         self._configurations = {join(root, name) for root in self._roots for name in ("etc", "usr/local/etc")}
         prefixes = (join(root, "usr/local") for root in self._roots)
         self._shared_prefixes = tuple(f"{prefix}/" for prefix in prefixes if has_toolchain(index, prefix))
@@ -95,7 +98,10 @@ class Scope:
 
     def root_of(self, path: str) -> str | None:
         """Return the innermost root file system that has a path."""
-        return next(filter(self._roots.__contains__, iter_parents(path)), None)
+        directory = parent_of(path)
+        if path and directory not in self._root_by_directory:
+            self._root_by_directory[directory] = next(filter(self._roots.__contains__, iter_parents(path)), None)
+        return self._root_by_directory[directory] if path else None
 
     def is_installed(self, path: str) -> bool:
         """Return whether a file or a directory belongs to a system or to installed software."""

@@ -12,12 +12,12 @@ MAX_SITE_SOURCES = 100
 _HEADERS = (".h", ".hh", ".hpp", ".hxx", ".cuh")
 _COMPILED = (*_HEADERS, ".c", ".cc", ".cpp", ".cu", ".f", ".f90", ".F90", ".go", ".rs", ".java", ".cmake", ".m4")
 _DOCUMENTS = (".html", ".pod", ".rst", ".tex", ".sty", ".msg")
-_SOURCES = (
+_SOURCES = {
     *_COMPILED,
     *(".py", ".pyi", ".pl", ".pm", ".rb", ".tcl", ".js", ".ts", ".php", ".jl", ".R", ".m", ".el", ".vim", ".eb"),
     *_DOCUMENTS,
-)
-_INERT = (*_COMPILED, *_DOCUMENTS, ".info", ".pyc", ".so", ".a", ".o", ".mo")
+}
+_INERT = {*_COMPILED, *_DOCUMENTS, ".info", ".pyc", ".so", ".a", ".o", ".mo"}
 _LIBRARY_PARENTS = ("lib", "lib64", "libexec", "share", "src")
 """Each subdirectory of these belongs to one program."""
 _SHARED = (*_LIBRARY_PARENTS, "bin", "sbin", "etc", "opt", "usr", "local", "home", "root", "srv", "var")
@@ -38,7 +38,7 @@ def find_software(index: StoreIndex, root: str) -> Iterator[str]:
     # From the bottom up, so that a library in `opt/site/vendor` does not turn `opt/site` into software.
     for directory in reversed(list(index.walk(root))):
         children = index.subdirectories[directory]
-        own = sum(is_source(path) for path in index.files.get(directory, ()))
+        own = sum(map(is_source, index.files.get(directory, ())))
         total[directory] = own + sum(total[child] for child in children)
         if directory == root or name_of(directory) in _SHARED:
             continue
@@ -59,7 +59,7 @@ def is_recognized(index: StoreIndex, directory: str) -> bool:
 
 def is_source(path: str) -> bool:
     """Return whether a file counts towards `MAX_SITE_SOURCES`."""
-    return path.endswith(_SOURCES)
+    return _extension_of(path) in _SOURCES
 
 
 def is_never_run(path: str) -> bool:
@@ -69,12 +69,16 @@ def is_never_run(path: str) -> bool:
 
 def is_inert(path: str) -> bool:
     """Return whether a file of recognized software is a manual, a source for a compiler, or compiled."""
-    return path.endswith(_INERT) or "/share/man/" in path
+    return _extension_of(path) in _INERT or "/share/man/" in path
 
 
 def has_toolchain(index: StoreIndex, prefix: str) -> bool:
     """Return whether an interpreter or a compiler is installed with this prefix. A link to one does not count."""
     return any(_TOOLCHAIN.fullmatch(name_of(path)) for path in index.files.get(join(prefix, "bin"), ()))
+
+
+def _extension_of(path: str) -> str:
+    return path[path.rfind(".") :]
 
 
 def _is_one_program(index: StoreIndex, directory: str) -> bool:

@@ -30,7 +30,7 @@ def join(directory: str, name: str) -> str:
 def iter_parents(path: str) -> Iterator[str]:
     """Yield the directories above a path, the nearest first and the store's last."""
     while path:
-        path = parent_of(path)
+        path = path.rpartition("/")[0]
         yield path
 
 
