@@ -27,7 +27,7 @@ async def image_metrics(watch: ImageWatch, meter: StoreUsageMeter) -> AsyncItera
     )
     yield gauge(
         "files_disk_bytes",
-        "The file store's disk by use, as in `cw-headctl files usage`. Measured every ten minutes, or hourly if slow.",
+        "The file store's disk by use, as in `cw-headctl files usage`. Measured every ten minutes, or less often.",
         _bytes_by_use(meter.last_usage),
         "use",
     )

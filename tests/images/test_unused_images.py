@@ -167,7 +167,7 @@ class SlowClock(StillClock):
         return super().monotonic()
 
 
-@pytest.mark.parametrize(("took", "scans"), [(0.1, 1), (3, 3), (60, 6)])
+@pytest.mark.parametrize(("took", "scans"), [(0.1, 1), (3, 3), (60, 36)])
 async def test_the_scans_measure_a_slow_store_less_often(site: ImageSite, took: float, scans: int) -> None:
     clock = SlowClock(took)
     meter = StoreUsageMeter(UsageService(site.watch, site.files, site.references, site.clock), site.files, clock)
@@ -175,7 +175,7 @@ async def test_the_scans_measure_a_slow_store_less_often(site: ImageSite, took: 
     site.write("stray")
     for _ in range(scans):
         assert meter.last_usage.unused_files.files == 0
-        clock.move(SCAN_INTERVAL)
+        clock.move(SCAN_INTERVAL - took)  # The next reading adds the rest.
         await meter.measure_if_due(await site.files.find_unused())
     assert meter.last_usage.unused_files.files == 1
     site.write("another")

@@ -17,7 +17,7 @@ from agent.images.wire import Share, StoreUsage
 
 REST_FACTOR = 500
 """After a measurement, the periodic scans do without one for so many times as long as it took."""
-MAX_REST = 3600.0
+MAX_REST = 6 * 3600.0
 """Seconds."""
 
 
