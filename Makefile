@@ -129,6 +129,15 @@ build/units/%: | packages
 	$(say) 'Fetching the unit files of $* from Debian 12, for tests of groups'
 	@tests/setup/fetch-package $@ bookworm $* /lib/systemd/system $(or_leave_out)
 
+software_python = python3.13-minimal libpython3.13-minimal libpython3.13-stdlib libpython3.13-testsuite libpython3.13-dev python3-pip python3-scipy
+software_gcc = libgcc-14-dev libstdc++-14-dev libc6-dev linux-libc-dev libboost1.83-dev
+software_cmake = cmake cmake-data
+software_perl = perl-base perl-modules-5.40 perl-doc
+software_go = golang-1.24-src
+build/software/%: | packages
+	$(say) 'Fetching $* from Debian 13, for the benchmark of roots with software'
+	@tests/setup/fetch-package $@ trixie '$(software_$*)' /usr
+
 build/sqlite-3.34: | packages
 	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'
 	@tests/setup/fetch-sqlite $@
@@ -288,7 +297,7 @@ test-without-root: setup build/debian-13 build/debian-13-libraries
 	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
 endif
 
-bench: setup build/debian-13
+bench: setup build/debian-13 $(addprefix build/software/,python gcc cmake perl go)
 	@packaging/scripts/apt-install-missing tests/setup/depends/bench
 	@$(python) -m tests.bench $(BENCH) $(if $(AGAINST),--against '$(AGAINST)') --arguments='$(ARGS)'
 

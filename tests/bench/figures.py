@@ -30,6 +30,13 @@ FIGURES = {
         "{}: stall, s": r"^(\S+ x#): .* stall (#) s",
     },
     "services": {"a request, ratio": r"bare aiohttp .*? ratio (#)"},
+    "software": {
+        "first search, s": r" first (#) s",
+        "later search, s": r" later (#) s",
+        "search with the disk usage, s": r" usage (#) s",
+        "peak, MiB": r" peak (#) MiB",
+        "idle, s per hour": r" (#) s per hour",
+    },
 }
 """For each benchmark, the names and patterns of its figures. Less is better.
 

@@ -7,6 +7,7 @@ import pytest
 from tests.bench.__main__ import find_benches, run_bench
 from tests.bench.search.stores import REQUEST_STORES, STORES
 from tests.support.heads.layers import CHECKOUT
+from tests.support.machine.store_files import put
 
 pytestmark = [pytest.mark.release, pytest.mark.booted]
 
@@ -22,7 +23,7 @@ FIGURE_COUNTS = {
 }
 
 
-@pytest.mark.parametrize("name", sorted(find_benches(CHECKOUT).keys() - {"search"}))
+@pytest.mark.parametrize("name", sorted(find_benches(CHECKOUT).keys() - {"search", "software"}))
 def test_a_benchmark_gives_all_its_figures(name, monkeypatch):
     monkeypatch.delenv("CASES", raising=False)
     assert len(run_bench(CHECKOUT, name, is_tiny=True)) == FIGURE_COUNTS[name]
@@ -34,3 +35,9 @@ def test_the_search_is_right_on_each_store():
     real = ["root", "links"]
     generated = [name for name in STORES if name not in real]
     assert run_bench(CHECKOUT, "search", ["+".join(real), "+".join(generated), *REQUEST_STORES], is_tiny=True)
+
+
+@pytest.mark.fetched("debian-13")
+def test_the_benchmark_of_software_gives_all_its_figures(tmp_path):
+    put(tmp_path, "gcc/include/unit.h", "int step(void);")  # The real software would be a large download.
+    assert len(run_bench(CHECKOUT, "software", ["--software", str(tmp_path)], is_tiny=True)) == 5

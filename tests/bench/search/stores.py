@@ -120,12 +120,27 @@ def _links(site: Site, scale: float) -> None:
     site.add_bootconfig("root=nfs:head1:/nfsroot/${hostname}")
 
 
+def add_software_roots(site: Site, scale: float, software: Path) -> None:
+    """Add booted roots with a copy of `software` each, and unused files with names that its sources mention."""
+    _root(site, scale)
+    for number in _numbers(scale):
+        _copy_tree(site, software, f"chroots/role{number}/opt", scale)
+        driver = site.write(f"media/driver{number}.run")
+        site.write(f"chroots/role{number}/usr/local/sbin/firstboot", f"wget {URL}/{driver}\n")
+    for name in ("archive/2019.tar", "backup/head.tar", "chroots/retired/rootfs.img", "media/old.iso", "stray.qcow2"):
+        site.write(name, is_unused=True)
+
+
 def _copy_real_root(site: Site, top: str, scale: float) -> None:
-    """Copy the links and the regular files. Below a scale of 1, copy only that share of them."""
     assert (site.real_root / "usr").is_dir(), f"{site.real_root} is not a root file system"
-    paths = sorted(Path(parent, name) for parent, below, files in os.walk(site.real_root) for name in below + files)
+    _copy_tree(site, site.real_root, top, scale)
+
+
+def _copy_tree(site: Site, source: Path, top: str, scale: float) -> None:
+    """Copy the links and the regular files. Below a scale of 1, copy only that share of them."""
+    paths = sorted(Path(parent, name) for parent, below, files in os.walk(source) for name in below + files)
     for path in paths[:: math.ceil(1 / scale)]:
-        name = f"{top}/{path.relative_to(site.real_root)}"
+        name = f"{top}/{path.relative_to(source)}"
         if path.is_symlink():
             site.link(name, path.readlink())
         elif path.is_file():
