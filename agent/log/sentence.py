@@ -83,7 +83,7 @@ def _fill_first(templates: Sequence[str], facts: Mapping[str, Any]) -> str | Non
         if match["choices"]:
             return _fill_first(match["choices"].split("|"), facts) or ""
         if match["fact"] == "caller":
-            return _format_caller(facts)
+            return format_caller(facts)
         return _format_fact(match["fact"], facts[match["fact"]], match["style"] or "")
 
     for template in templates:
@@ -127,8 +127,8 @@ def _format_number(number: float, style: str) -> str:
     return str(number)
 
 
-def _format_caller(facts: Mapping[str, Any]) -> str:
-    """Raise KeyError outside a request."""
+def format_caller(facts: Mapping[str, Any]) -> str:
+    """Say who has sent a request, from its journal fields. Raise KeyError outside a request."""
     peer = _format_fact("peer", facts.get("peer", "local"), "")
     if operator := re.match(r"uid (\d+) ", str(facts.get("on_behalf_of"))):  # From the header X-Operator.
         return f"{_format_user(operator[1])} on {peer}"

@@ -83,11 +83,16 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     expected = sum(state.is_expected for state in states.values())
     up = sum(map(is_up, supervisor.units))
     line = ServicesLine(up, len(states), supervisor.paused_until, ready, expected)
-    failed = [unit for unit in supervisor.units if states[short_name(unit.name)].has_failed]
+    failed = {
+        short_name(unit.name): culprit
+        for unit in supervisor.units
+        if states[short_name(unit.name)].problems and (culprit := supervisor.states.find_failed_unit(unit))
+    }
     trigger_problems = supervisor.states.find_trigger_problems()
-    journals = await supervisor.last_lines.of_last_runs(failed)
+    by_unit = await supervisor.last_lines.of_last_runs(list({unit.name: unit for unit in failed.values()}.values()))
+    journals = {name: by_unit[unit.name] for name, unit in failed.items()}
     found = [
-        add_excerpt(finding, journals.get(full_name(finding.subject), Excerpt()))
+        add_excerpt(finding, journals.get(finding.subject, Excerpt()))
         for finding in _findings_of(SERVICES_CHECK, states)
     ]
     found += [to_finding(name, problem) for name, problem in trigger_problems.items()]

@@ -13,6 +13,8 @@ from agent.base.forms import split_list
 from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
+from agent.log.sentence import format_caller
+from agent.log.setup import CALLER
 from agent.services.health.checker import HealthChecker
 from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.streams import JournalStreams
@@ -77,7 +79,7 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
     """Start, stop, restart, reload, enable or disable services."""
     actions = await supervisor.parse_request(await request.body())
     request.audit_fields |= {"unit": list(actions.units), "action": [str(action) for action in actions.actions]}
-    results = await supervisor.run_actions(actions)
+    results = await supervisor.run_actions(actions, format_caller(CALLER.get()))
     request.record_outcome(changed=bool(actions.own_jobs) or any(result.changed for result in results))
     raise_for_failures(results)
 
@@ -99,8 +101,8 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     errors = None
     # An address does not authenticate for the journal: every user of the other head has that address.
     if request.caller.authenticated_by != "address":
-        if supervisor.states.assess(unit).has_failed:
-            excerpt = await supervisor.last_lines.of_last_run(unit)
+        if failed := supervisor.states.find_failed_unit(unit):
+            excerpt = await supervisor.last_lines.of_last_run(failed)
         if errors_since is not None:
             errors = await supervisor.last_lines.read_errors(unit_name, errors_since)
     decision = supervisor.restarter.decisions.get(unit_name)

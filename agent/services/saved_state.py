@@ -16,7 +16,7 @@ from agent.services.state.unit_status import ONE_SHOT
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import is_valid_service_name
 from agent.systemd.stop_causes import StopCause
-from agent.systemd.units import Unit
+from agent.systemd.units import CLEAN_EXIT, Unit
 
 log = structlog.get_logger()
 
@@ -67,7 +67,7 @@ class SavedState(Struct):
     sequences: dict[str, InterruptedRequest] = field(default_factory=dict)
     """The requests that have not finished, by a random key."""
     daemons: set[str] = field(default_factory=set)
-    """The units whose daemon the agent has seen run, also before a reboot."""
+    """The units whose daemon the agent has seen run, also before a reboot. A job that has completed is no daemon."""
 
 
 def _decode_state(content: dict[str, Any]) -> SavedState:
@@ -178,7 +178,13 @@ class SavedStateFile:
         return replace(unit, stop_requested=known.stopped)
 
     def record_run(self, unit: Unit) -> bool:
-        """Record that the daemon of a unit runs, if it does. Returns whether that is new."""
+        """Record that the daemon of a unit runs, or that it has completed its work. Returns whether that is new."""
+        # systemd signals the exit of the process first, while the unit still has the job that may have caused it.
+        is_completing = unit.main_exit == CLEAN_EXIT and not (unit.job_id or unit.has_ended or unit.main_pid)
+        if is_completing or unit.has_completed:
+            was_known = self.has_run(unit.name)
+            self.state.daemons.discard(unit.name)
+            return was_known
         # These cannot be enabled, and a socket may start one for each connection.
         if unit.sub_state != "running" or unit.file_state in ("static", "transient") or self.has_run(unit.name):
             return False

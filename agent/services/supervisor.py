@@ -33,6 +33,7 @@ from agent.services.restart.policy import DecisionType
 from agent.services.restart.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, SavedStateFile
 from agent.services.state.facts import Health
+from agent.services.state.slow_stops import SLOW_STOP
 from agent.services.state.unit_status import OWN_UNIT, is_up
 from agent.services.table.tracker import StateTracker
 from agent.services.table.units import UnitTable
@@ -108,7 +109,7 @@ class Supervisor:
         self.table = UnitTable(manager, clock)
         self._units = self.table.units
         self.states = StateTracker(
-            self.table, self.restarter, self._permissions, clock, health, self._incidents, self._saved.has_run
+            self.table, self.restarter, self._permissions, clock, health, self._incidents, self._saved
         )
         self.events = self.states.events
         self._exit_log = ExitLog(
@@ -122,6 +123,8 @@ class Supervisor:
             self.restarter,
             self._request_runner.is_busy,
         )
+        self._start_jobs: dict[str, int] = {}
+        """The id of the last job that has started or reloaded each unit."""
         self._table_json = b""
         self._table_json_revision = -1
         self._first_snapshot = asyncio.Event()
@@ -182,7 +185,7 @@ class Supervisor:
         self.table.require_connection()
         return parse_request(body, names, self.unit)
 
-    async def run_actions(self, request: ActionRequest) -> list[ServiceResult]:
+    async def run_actions(self, request: ActionRequest, caller: Text = "") -> list[ServiceResult]:
         """Run the actions of a request. They continue if the client disconnects.
 
         The agent's own unit only gets a result. Call `run_own_actions` after the answer is sent.
@@ -194,6 +197,7 @@ class Supervisor:
         results: dict[str, list[ActionResult]] = {}
         if others:
             results = await self._request_runner.run(request.actions, others)
+            self._record_caller(results, caller)
         if request.includes_agent:
             succeeded = not any(result.result.is_failure for result in chain.from_iterable(results.values()))
             results[OWN_UNIT] = [
@@ -205,6 +209,13 @@ class Supervisor:
             self._service_result(name, results[name], left_out=name in request.left_out)
             for name in (*request.units, *request.left_out)
         ]
+
+    def _record_caller(self, results: Mapping[str, Sequence[ActionResult]], caller: Text) -> None:
+        for name, steps in results.items():
+            unit = self._units.get(name)
+            has_stopped = any(step.action is ServiceAction.STOP and step.changed for step in steps)
+            if has_stopped and unit is not None and not is_up(unit):
+                self.states.stopped_by[name] = caller
 
     def _service_result(self, name: str, results: list[ActionResult], *, left_out: bool) -> ServiceResult:
         self.states.refresh(name)
@@ -283,6 +294,13 @@ class Supervisor:
                 await self.restarter.run_once(self._units)
             finally:
                 self.states.refresh()
+                for unit in self._units.values():
+                    self._wake_for_slow_stop(unit)
+
+    def _wake_for_slow_stop(self, unit: Unit) -> None:
+        """Have the table refreshed when a stop becomes slow. No signal marks that moment."""
+        if 0 < (elapsed := self.states.time_in_state(unit, "deactivating")) < SLOW_STOP:
+            self.restarter.wake_within(SLOW_STOP - elapsed)
 
     def _start_restart(self, name: str, cause: str) -> None:
         task = self._request_runner.start_restart(name, partial(self._restart, name, cause))
@@ -343,7 +361,8 @@ class Supervisor:
 
     def _on_job_ended(self, name: str, result: str) -> None:
         unit = self._units.get(name)
-        if unit is not None and unit.has_ended and result == "done":  # The event lacks the job's type: assume a stop.
+        # The event lacks the job's type. Unless the job has started or reloaded the unit, assume a stop.
+        if unit is not None and unit.has_ended and result == "done" and unit.job_id != self._start_jobs.get(name):
             self._saved.record_stop(unit)
             self._update_unit(unit)
         self.restarter.on_job_ended(name, result, unit)
@@ -377,6 +396,11 @@ class Supervisor:
             self.restarter.wake.set()  # It saves the state.
         if is_up(unit):
             self.states.start_errors.pop(unit.name, None)
+        if unit.is_active or unit.active_state == "activating":
+            self.states.stopped_by.pop(unit.name, None)
+        if unit.active_state in ("activating", "reloading") and old and old.active_state != unit.active_state:
+            self._start_jobs[unit.name] = unit.job_id
+        self._wake_for_slow_stop(unit)
         self.restarter.on_change(old, unit)
         self.states.crash_loops.on_change(old, unit)
         self._exit_log.on_change(old, unit)
@@ -385,6 +409,7 @@ class Supervisor:
         self.table.remove(name)
         self.restarter.forget(name)
         self._saved.forget(name)
+        self._start_jobs.pop(name, None)
         self.states.forget(name)
         self._exit_log.forget(name)
         log.info("Service vanished", unit=name)

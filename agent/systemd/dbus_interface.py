@@ -150,6 +150,7 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
         fields["main_exit"] = format_exit(values["ExecMainCode"], values.get("ExecMainStatus", 0))
     if fields.get("sub_state") == "running":
         fields["had_process"] = True
+        fields["has_completed"] = False
     if "InvocationID" in values:
         fields["invocation_id"] = bytes(values["InvocationID"]).hex()
     if "Job" in values:
@@ -242,7 +243,7 @@ def was_stopped_on_request(result: str, run: RunTimestamps) -> bool:
     A process that fails by itself exits before the unit leaves its active state. During a stop it exits after that.
     systemd also stops a service after a missed watchdog, a kill for memory, and RuntimeMaxSec=: this is no request.
     """
-    if result in ("watchdog", "oom-kill"):
+    if result in ("watchdog", "oom-kill", "start-limit-hit"):
         return False
     if result == "timeout" and run.active_exit - run.active_enter >= run.runtime_max:
         return False

@@ -302,6 +302,16 @@ class SystemdProxy:
         had_process = dbus_interface.has_run_before_exit(*times)
         return {"had_process": had_process, "was_killed": code > dbus_interface.CLD_EXITED}
 
+    async def _has_completed(self, path: str) -> bool:
+        """Return whether the main process exited with status 0 while its unit was active, and so not in a stop."""
+        code, status, main_exit, active_exit = await asyncio.gather(
+            self.get(path, SERVICE_INTERFACE, "ExecMainCode"),
+            self.get(path, SERVICE_INTERFACE, "ExecMainStatus"),
+            self.get(path, SERVICE_INTERFACE, "ExecMainExitTimestampMonotonic"),
+            self.get(path, UNIT_INTERFACE, "ActiveExitTimestampMonotonic"),
+        )
+        return bool(code == dbus_interface.CLD_EXITED and status == 0 and main_exit <= active_exit)
+
     async def _read_generated_fields(self, path: str) -> dict[str, Any]:
         source, wanted_by, required_by = await asyncio.gather(
             *(self.get(path, UNIT_INTERFACE, name) for name in ("SourcePath", "WantedBy", "RequiredBy"))
@@ -329,6 +339,7 @@ class SystemdProxy:
         if active_state == "inactive":
             tested, met = await asyncio.gather(unit("ConditionTimestamp"), unit("ConditionResult"))
             fields["condition_met"] = not tested or bool(met)
+            fields["has_completed"] = bool(tested) and await self._has_completed(path)
         if active_state == "failed":
             run = await asyncio.gather(
                 unit("ActiveEnterTimestampMonotonic"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import glob
+import math
 import os
 import signal
 from collections.abc import Iterable, Mapping
@@ -41,15 +42,24 @@ _START_COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost"
 _STOP_COMMANDS = ("ExecStop", "ExecStopPost")
 _CLEAN_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
 """They end a daemon without a failure (SuccessExitStatus= in systemd.service(5))."""
+_MAX_TIMEOUT = 100 * 365 * 86400 * 10**6
+"""Microseconds. A longer timeout counts as none, as USEC_INFINITY does: its end may not be a valid date."""
+CONDITION_PROPERTIES = (
+    "Asserts",
+    "ConditionTimestampMonotonic",
+    "Conditions",
+    "ExecCondition",
+    "InactiveExitTimestampMonotonic",
+)
+STOP_PROPERTIES = ("ActiveState", "StateChangeTimestamp", "SubState", "TimeoutAbortUSec", "TimeoutStopUSec")
 _PROPERTIES = (
+    *CONDITION_PROPERTIES,
+    *STOP_PROPERTIES,
     *_RELATIONS,
     *_START_COMMANDS,
     *_STOP_COMMANDS,
     "ActiveEnterTimestampMonotonic",
     "ActiveExitTimestampMonotonic",
-    "Asserts",
-    "ConditionTimestampMonotonic",
-    "Conditions",
     "DropInPaths",
     "ExecMainCode",
     "ExecMainStatus",
@@ -80,7 +90,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         exit_description=_describe_exit(found),
         restart_prevented=_is_restart_prevented(found),
         reload_exit=_reload_exit(found),
-        conditions=failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())]),
+        conditions=find_unmet_conditions(found),
         needs_daemon_reload=bool(found.get("NeedDaemonReload", False))
         or _has_new_drop_in(unit, found.get("DropInPaths", ())),
         linked_from=_link_target(found.get("FragmentPath", "")),
@@ -101,6 +111,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         active_enter_time=int(found.get("ActiveEnterTimestampMonotonic", 0)),
         active_exit_time=int(found.get("ActiveExitTimestampMonotonic", 0)),
         inactive_enter_time=int(found.get("InactiveEnterTimestampMonotonic", 0)),
+        stop_deadline=find_stop_deadline(found),
     )
 
 
@@ -195,6 +206,27 @@ def _reload_exit(found: Properties) -> str:
         return ""
     ends = [format_exit(command[-2], command[-1]) for command in found.get("ExecReload", ())]
     return next((end for end in ends if end not in ("", CLEAN_EXIT)), str(found["ReloadResult"]))
+
+
+def find_stop_deadline(found: Properties) -> float:
+    """Return `Unit.stop_deadline` from STOP_PROPERTIES. Each step of a stop has the whole timeout."""
+    if found.get("ActiveState") != "deactivating" or not found.get("StateChangeTimestamp"):
+        return 0.0
+    timeout = found["TimeoutAbortUSec" if found["SubState"].endswith("-watchdog") else "TimeoutStopUSec"]
+    if timeout > _MAX_TIMEOUT:
+        return math.inf
+    return float(found["StateChangeTimestamp"] + timeout) / 1e6
+
+
+def find_unmet_conditions(found: Properties) -> tuple[str, ...]:
+    """Return what may have prevented the last start, from CONDITION_PROPERTIES."""
+    commands = found.get("ExecCondition", ())
+    # A unit leaves its inactive state only if all conditions and assertions of [Unit] hold.
+    if commands and found["InactiveExitTimestampMonotonic"] >= found["ConditionTimestampMonotonic"] > 0:
+        failed = [command for command in commands if command[-1] and not command[2]]
+        # Only the program is named, because its arguments may have a secret.
+        return tuple(dict.fromkeys(f"ExecCondition={command[0]}" for command in failed or commands))
+    return failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())])
 
 
 def failed_conditions(conditions: Iterable[tuple[str, bool, bool, str, int]]) -> tuple[str, ...]:

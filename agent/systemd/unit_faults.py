@@ -1,26 +1,30 @@
-"""Keeps the faults that the signals of a service do not carry: its failed parts, and its unmet conditions."""
+"""Keeps the faults that the signals of a service do not carry: failed parts, unmet conditions, a stop's deadline."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
+from agent.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.systemd.dbus_interface import UnitFields
 from agent.systemd.groups import Group, read_groups
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.unit_details import failed_conditions
+from agent.systemd.unit_details import CONDITION_PROPERTIES, STOP_PROPERTIES, find_stop_deadline, find_unmet_conditions
 from agent.systemd.units import Unit
 
 
 class UnitFaults:
-    """The source of the fields of Unit that describe its parts and its conditions."""
+    """The source of the fields of Unit that describe its parts, its conditions and its stop."""
 
     def __init__(self) -> None:
         self.groups: dict[str, Group] = {}
         self._parts: dict[str, Unit] = {}
         """The loaded parts of all groups. Only a failed one has more fields than its state."""
         self._unmet_conditions: dict[str, tuple[str, ...]] = {}
+        self._stop_deadlines: dict[str, float] = {}
+        self._requested_stops: dict[str, bool] = {}
+        """Whether a job has ended the last run of a part. Signals show that more reliably than timestamps."""
         self._states_during_read: dict[str, UnitFields] | None = None
         """The states that were signalled during the current read. They are newer than its result."""
 
@@ -32,7 +36,12 @@ class UnitFaults:
             "required_parts": frozenset(part.name for part in failed if part.name in self.groups[name].required),
             "has_running_part": bool(failed) and self._has_running_part(name),
             "unmet_conditions": self._unmet_conditions.get(name, ()),
+            "stop_deadline": self._stop_deadlines.get(name, 0.0),
         }
+
+    def forget_signals(self) -> None:
+        """Forget what only signals have shown. Call this when some may be lost."""
+        self._requested_stops.clear()
 
     async def read(self, systemd: SystemdProxy, units: Mapping[str, Unit]) -> None:
         """Read the faults of the units that the agent follows. Raises BusError."""
@@ -40,6 +49,7 @@ class UnitFaults:
         self._states_during_read = signalled
         try:
             unmet_conditions = await _read_unmet_conditions(systemd, units)
+            stop_deadlines = await _read_stop_deadlines(systemd, units)
             # To ask an unloaded unit for its parts would load it. It has none, or they would keep it loaded.
             loaded = await systemd.active_states(name for name, unit in units.items() if unit.is_group)
             groups = await read_groups(systemd, loaded, units)
@@ -50,6 +60,8 @@ class UnitFaults:
         self.groups = groups
         self._parts = parts
         self._unmet_conditions = unmet_conditions
+        self._stop_deadlines = stop_deadlines
+        self._requested_stops = {name: known for name, known in self._requested_stops.items() if name in parts}
         for name, state in signalled.items():
             self.apply_state(name, state)
 
@@ -62,6 +74,10 @@ class UnitFaults:
             self._states_during_read[name] = state
         if name not in self._parts or state["active_state"] == "failed":
             return False
+        if state["active_state"] != "deactivating":
+            self._requested_stops.pop(name, None)
+        elif self._parts[name].active_state == "active":
+            self._requested_stops[name] = state["job_id"] != 0
         self._parts[name] = replace(self._parts[name], **state)
         return True
 
@@ -77,7 +93,8 @@ class UnitFaults:
         if name not in self.groups:
             return ()
         parts = (self._parts[part] for part in sorted(self.groups[name].unsupervised) if part in self._parts)
-        return tuple(part for part in parts if part.active_state == "failed")
+        failed = (part for part in parts if part.active_state == "failed")
+        return tuple(part for part in failed if not self._requested_stops.get(part.name, part.stop_requested))
 
     def _has_running_part(self, name: str) -> bool:
         return any(_is_running(self._parts[part]) for part in self.groups[name].parts if part in self._parts)
@@ -92,5 +109,19 @@ def _is_running(part: Unit) -> bool:
 
 async def _read_unmet_conditions(systemd: SystemdProxy, units: Mapping[str, Unit]) -> dict[str, tuple[str, ...]]:
     skipped = [name for name, unit in units.items() if not unit.condition_met]
-    conditions = await asyncio.gather(*(systemd.get_list(name, "Conditions") for name in skipped))
-    return dict(zip(skipped, map(failed_conditions, conditions), strict=True))
+    return {name: find_unmet_conditions(await _read(systemd, name, CONDITION_PROPERTIES)) for name in skipped}
+
+
+async def _read_stop_deadlines(systemd: SystemdProxy, units: Mapping[str, Unit]) -> dict[str, float]:
+    stopping = [name for name, unit in units.items() if unit.active_state == "deactivating"]
+    return {name: find_stop_deadline(await _read(systemd, name, STOP_PROPERTIES)) for name in stopping}
+
+
+async def _read(systemd: SystemdProxy, unit: str, names: Sequence[str]) -> dict[str, Any]:
+    """Read properties of a unit. Empty if the unit is gone."""
+    try:
+        return await systemd.properties(unit, names)
+    except BusError as err:
+        if err.name in (CLOSED, NO_REPLY):
+            raise
+        return {}

@@ -373,6 +373,7 @@ class UnitTracker:
         self.systemd = None
         self.connected.clear()
         self._job_order.clear()
+        self._faults.forget_signals()
         self._liveness.cancel()
 
     def _on_silence(self, silence: SystemdSilent) -> None:
@@ -392,7 +393,7 @@ class UnitTracker:
         if not self._reloading:
             name, fields = change
             self.apply_change(name, fields)
-            if fields.get("condition_met") is False:
+            if fields.get("condition_met") is False or fields.get("active_state") == "deactivating":
                 self._request_faults()
 
     def _on_service_state(self, change: tuple[str, UnitFields]) -> None:

@@ -80,13 +80,17 @@ class Unit:
     unloadable: Unit | None = None
     """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
     failed_parts: tuple[Unit, ...] = ()
-    """The failed services in its group, also in nested groups, except those that the agent follows."""
+    """The failed services in its group, also in nested groups, except those that are followed or were stopped."""
     required_parts: frozenset[str] = frozenset()
     """The names of the failed parts that it requires."""
     has_running_part: bool = False
     """True if it has a failed part, and the daemon of another part runs."""
     unmet_conditions: tuple[str, ...] = ()
     """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
+    stop_deadline: float = 0.0
+    """When the present step of its stop times out, in seconds since 1970. Infinite if never, 0 if not known."""
+    has_completed: bool = False
+    """systemd's timestamps show that its last run ended by itself with status 0. Signals never set this."""
 
     @property
     def is_active(self) -> bool:
@@ -194,6 +198,8 @@ class UnitDetails:
     """When it last stopped being active, likewise."""
     inactive_enter_time: int = 0
     """When it last became inactive or failed, likewise. 0 if it has not ended since the boot."""
+    stop_deadline: float = 0.0
+    """As in Unit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -251,3 +252,61 @@ def test_a_silent_daemon_is_not_explained_by_its_other_commands(units: UnitFiles
     assert "own log file" in ctl(units, "services", "status", name)
     shown = ctl(units, "services", "start", name)
     assert ("own log file" in shown, "unrelated" in shown, "services logs" in shown) == (True, False, False), shown
+
+
+def test_status_143_after_a_requested_stop_is_no_failure(units: UnitFiles) -> None:
+    java = "ExecStart=/bin/sh -c 'trap \"exit 143\" TERM; while :; do sleep 900 & wait; done'"
+    name = units.run("clusterware-java", java)
+    units.wait_seen_up(name)
+    units.head.systemctl("stop", name)
+    assert units.state(name) == "failed"
+    assert "log" not in units.wait_finding(name, "an operator stopped it")["todo"]
+
+    ctl(units, "services", "start", name)
+    ctl(units, "services", "stop", name)
+    assert "an operator stopped it (root)" in units.finding(name)["detail"]
+    assert "log file" not in ctl(units, "services", "status", name)
+
+    ctl(units, "services", "disable", name)
+    assert (units.finding(name), units.row(name)["state"]) == (None, "stopped")
+    assert f"Service failed: {name}" not in units.head.journal()
+
+
+def test_the_printed_command_ends_a_stop_that_hangs(units: UnitFiles) -> None:
+    name = units.run("clusterware-saving", f"{SLEEP}ExecStop=/bin/sleep infinity\nTimeoutStopSec=30min")
+    units.wait_seen_up(name)
+    units.head.systemctl("stop", "--no-block", name)
+    finding = units.wait_finding(name, "ExecStop= command to end, until 2", "kills the daemon")
+    units.head.run("sh", "-ec", re.findall("`(.*?)`", finding["todo"])[-1])
+    units.wait_finding(name, "an operator stopped it")
+
+
+def test_only_a_skipped_daemon_is_reported_and_with_the_right_condition(units: UnitFiles) -> None:
+    script = "ExecStart=/bin/sh -c 'until test -e /run/booted; do sleep 0.1; done'"
+    job = units.run("clusterware-first-boot", script, "ConditionPathExists=!/run/booted")
+    standby = units.run("clusterware-standby", f"ExecCondition=test ! -e /run/booted\n{SLEEP}", "ConditionPathExists=/")
+    units.wait_seen_up(standby)
+    let_end(units, job, "/run/booted")
+    units.wait(job, "inactive")
+    units.head.systemctl("restart", job, standby)
+    units.head.systemctl("daemon-reload")
+    assert "ConditionPathExists" not in units.wait_finding(standby, "ExecCondition=")["detail"]
+    assert (units.finding(job), units.row(job)["state"]) == (None, "skipped")
+
+
+def test_the_failure_of_a_group_leads_to_its_part_and_to_no_log_file(units: UnitFiles) -> None:
+    part = "ExecStartPre=/bin/sh -c '! grep fatal /run/main.cf || { sleep 0.2; exit 1; }'"
+    units.add("mailer", f"{part}\n{SLEEP}", "PartOf=clusterware-mail.service", load=False)
+    group = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true"
+    name = units.run("clusterware-mail", group, "Wants=mailer.service")
+    units.wait("mailer", "active")
+    units.head.write("/run/main.cf", "fatal: a typo\n")
+    shown = ctl(units, "services", "restart", name)
+    assert ("a typo" in shown, "services logs" in shown) == (True, False), shown
+    assert "a typo" in units.head.run("sh", "-c", re.search("To see why: (.*)", shown)[1]).stdout
+    assert "a typo" in ctl(units, "services", "status", name)
+
+    job = units.add("clusterware-nightly", "Type=oneshot\nExecStart=/bin/false")
+    shown = ctl(units, "services", "start", job) + ctl(units, "services", "status", job)
+    wait_logged(units, f"Service failed: {job}", "services logs")
+    assert "log file" not in shown + units.finding(job)["todo"]

@@ -129,6 +129,19 @@ async def test_a_group_follows_its_other_parts_and_finds_a_new_one(machine: Mach
     assert await machine.verdict() == BROKEN
 
 
+async def test_an_instance_that_fails_in_a_requested_stop_does_not_fail_its_group(machine: Machine) -> None:
+    systemd = machine.systemd
+    instance = "a@1.service"
+    await machine.start({GROUP: EMPTY, instance: replace(PART, behaviour=Behaviour.SULKING)})
+    await systemd.ended(systemd.stop(instance))
+    assert await machine.verdict() == WELL
+    systemd.reload()
+    assert await machine.verdict() == WELL
+    await systemd.ended(systemd.start(instance))
+    systemd.kill(instance)
+    assert await machine.verdict() == BROKEN
+
+
 async def test_a_group_that_starts_after_the_failure_has_the_failed_part(machine: Machine) -> None:
     machine.systemd.install(GROUP, EMPTY)
     await machine.start({A: PART})

@@ -141,6 +141,30 @@ async def test_a_skipped_daemon_is_reported_after_a_reboot_only_if_it_has_run(ma
         await wait_for(lambda: supervisor.events.services[1].level == "ok")
 
 
+@pytest.mark.parametrize("is_seen", [True, False])
+async def test_a_job_that_has_completed_is_no_skipped_daemon_after_a_reboot(machine: Machine, is_seen) -> None:
+    systemd = machine.systemd
+
+    def is_saved_as_daemon() -> bool:
+        return machine.path.exists() and ONE in json.loads(machine.path.read_text())["daemons"]
+
+    async with machine.agent():
+        await wait_for(is_saved_as_daemon)
+        if is_seen:
+            systemd.exit(ONE)
+            await wait_for(lambda: not is_saved_as_daemon())
+    if not is_seen:
+        systemd.exit(ONE)
+        async with machine.agent():
+            await wait_for(lambda: not is_saved_as_daemon())
+    systemd.boot += 1
+    systemd.unmet_conditions = {ONE}
+    await systemd.ended(systemd.start(ONE))
+    async with machine.agent() as supervisor:
+        (row,) = supervisor.events.services
+        assert (row.state, row.level) == ("skipped", "ok")
+
+
 async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) -> None:
     async with machine.agent() as supervisor:
         await machine.systemd.ended(machine.systemd.stop(ONE))

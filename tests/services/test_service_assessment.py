@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 from dataclasses import replace
@@ -62,6 +63,16 @@ CASES = [
     (ServiceFacts(replace(RUNS, sub_state="exited", was_killed=True)), "no-process", "no-process", RESTART),
     (ServiceFacts(replace(SCRIPT, active_state="inactive")), "stopped", "service-down", START),
     (ServiceFacts(FAILED), "failed", "service-down", START),
+    (ServiceFacts(replace(FAILED, stop_requested=True), was_stopped=True), "stopped", "service-down", START),
+    (ServiceFacts(replace(FAILED, stop_requested=True, file_state="disabled")), "stopped", None, None),
+    (ServiceFacts(replace(FAILED, stop_requested=True, file_state="static"), (SOCKET,)), "idle", None, None),
+    (
+        ServiceFacts(replace(FAILED, file_state="disabled")),
+        "failed",
+        "service-failed",
+        "systemctl reset-failed x.service",
+    ),
+    (ServiceFacts(replace(RUNS, active_state="deactivating"), stopping_for=60), "stopping", "service-down", LOGS),
     (ServiceFacts(replace(FAILED, refuses_start=True)), "failed", "service-down", LOGS),
     (ServiceFacts(STOPPED, permission=Permission.NOT_APPLIED), "stopped", "service-down", "cw-headctl config apply"),
     (ServiceFacts(RUNS, permission=Permission.NOT_APPLIED), "ready", "not-allowed", "cw-headctl config apply"),
@@ -185,6 +196,27 @@ def test_some_skipped_services_are_no_problem_although_they_have_run(fields):
     assert not assess(ServiceFacts(replace(daemon, **fields), has_run=True)).problems
 
 
+@pytest.mark.parametrize("file_state", ["enabled", "disabled"])
+@pytest.mark.parametrize(
+    ("sub_state", "deadline", "seconds", "words", "offers_kill"),
+    [
+        ("stop-sigterm", 86400.0, 60, "its processes to exit, until 1970-01-02T00:00:00", True),
+        ("stop", math.inf, 60, "its ExecStop= command to end, without a time limit", True),
+        ("stop-sigkill", 0.0, 60, "after SIGKILL", False),
+        ("stop-sigterm", 86400.0, 1, "", False),
+    ],
+)
+def test_a_slow_stop_is_explained(file_state, sub_state, deadline, seconds, words, offers_kill):
+    unit = replace(RUNS, active_state="deactivating", sub_state=sub_state, file_state=file_state)
+    found = assess(ServiceFacts(replace(unit, stop_deadline=deadline), stopping_for=seconds))
+    texts = [str(found.reason), *(f"{problem.detail} {problem.advice}" for problem in found.problems)]
+    assert len(found.problems) == (file_state == "enabled")
+    for text in texts:
+        assert words in text
+        assert ("kills the daemon" in text, "systemctl kill" in text) == (offers_kill, offers_kill)
+    assert "kill" not in str(found.command)
+
+
 def test_a_failed_socket_without_a_service_is_a_problem():
     problem = assess_trigger(replace(DEAD_SOCKET, starts=()))
     assert (problem.level, str(next_command(problem.advice))) == (Level.FAILED, "systemctl start x.socket")
@@ -239,6 +271,8 @@ def any_facts(draw):
         draw(st.sampled_from(Permission)),
         reached_limit=active == "failed" and draw(_SELDOM),
         crash_loop=draw(_SELDOM),
+        was_stopped=unit.has_ended and draw(_SELDOM),
+        stopping_for=60 if active == "deactivating" and draw(st.booleans()) else 0,
         has_run=draw(st.booleans()),
         pause_reason=draw(st.sampled_from(["", "paused"])),
     )
@@ -261,6 +295,9 @@ def try_command(command, facts):
                 else:
                     units[name] = replace(units[name], result="success")  # The agent resets the start limit.
                     try_job(verb, name, units, facts.unit.name)
+            case ["systemctl", "kill", "--signal=KILL", *names]:
+                assert names[0] == "--" or not names[0].startswith("-")
+                assert units[names[-1]].active_state == "deactivating"
             case ["systemctl", verb, *names] if names:
                 assert "--" in names or not any(name.startswith("-") for name in names if name != "--runtime")
                 for name in units.keys() & names:

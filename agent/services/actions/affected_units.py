@@ -8,9 +8,10 @@ from functools import partial
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, command, operands
+from agent.base.advice import Message, Text, ctl, operands
 from agent.base.errors import TimedOut
 from agent.base.service_names import short_name
+from agent.services.state.advice import journal_command
 from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, join_short_names
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import JobType, Unit, UnitDetails
@@ -98,10 +99,10 @@ async def wait_for_affected(
         await asyncio.sleep(_POLL_INTERVAL)
     if affected.verb is not JobType.STOP and not all(map(is_followed, affected.names)):
         await asyncio.sleep(_SETTLE_TIME)
-    return judge(affected, await manager.read_units((*affected.names, *affected.wanted)))
+    return judge(affected, await manager.read_units((*affected.names, *affected.wanted)), is_followed)
 
 
-def judge(affected: AffectedUnits, now: Mapping[str, Unit]) -> PropagationResult:
+def judge(affected: AffectedUnits, now: Mapping[str, Unit], is_followed: Callable[[str], object]) -> PropagationResult:
     """Compare the units with what the job should lead to. `now` lacks those that systemd has unloaded. Pure."""
     faults = {}
     for name in affected.names:
@@ -109,8 +110,10 @@ def judge(affected: AffectedUnits, now: Mapping[str, Unit]) -> PropagationResult
             faults[name] = fault
     if faults:
         summary = ", ".join(f"{short_name(name)} {fault}" for name, fault in faults.items())
-        show_status = command("systemctl", "status", *operands(*faults))
-        failure = Message("the {} has reached other units: {}. Run: {}", affected.verb, summary, show_status)
+        logs = journal_command(list(faults))
+        if all(map(is_followed, faults)):
+            logs = ctl("services", "logs", *operands(*map(short_name, faults)))
+        failure = Message("the {} has reached other units: {}. To see why: {}", affected.verb, summary, logs)
         return PropagationResult(failure, tuple(faults))
     failed = [name for name in affected.wanted if name in now and _has_failed(now[name])]
     if failed:

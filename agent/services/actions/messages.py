@@ -9,6 +9,7 @@ from agent.base.advice import Command, Message, Text, command, operands
 from agent.base.errors import AgentError
 from agent.services.state.advice import DAEMON_RELOAD, agent_command, systemctl
 from agent.services.state.failure_cause import describe_cause
+from agent.services.state.slow_stops import advise_ending_wait, describe_stop_wait
 from agent.services.state.unit_status import join_short_names
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
@@ -59,6 +60,12 @@ def _describe_frozen(unit: Unit | None) -> Text:
     if unit is None or unit.is_frozen_by_slice:
         return "it is frozen. Thaw the slice that contains it, with `systemctl thaw`"
     return Message("it is frozen. Run: {}", systemctl("thaw", unit.name))
+
+
+def describe_slow_stop(timeout: Text, unit: Unit) -> Message:
+    """Explain the timeout of an action by a unit that is still stopping."""
+    name = join_short_names([unit.name])
+    return Message("{}. {} is stopping: {}. {}", timeout, name, describe_stop_wait(unit), advise_ending_wait(unit))
 
 
 def describe_unmet_conditions(details: UnitDetails) -> Text:

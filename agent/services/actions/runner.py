@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import dataclasses
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
 import structlog
@@ -41,6 +43,8 @@ _JOB_TYPES = {
     ServiceAction.RELOAD: JobType.RELOAD,
 }
 _STARTS = (ServiceAction.START, ServiceAction.RESTART)
+_EXPLAIN_TIMEOUT = 1.0
+"""Seconds for finding out why a job has timed out. systemd itself may be what hangs."""
 
 
 class _Verdict(NamedTuple):
@@ -158,8 +162,11 @@ class ActionRunner:
             return Excerpt()
         others = verdict.culprits or (await self._details(unit)).missing_requirements
         units = [now or Unit(unit)]
+        unsupervised: dict[str, Unit] = {}
+        with suppress(AgentError):
+            unsupervised = await self._manager.read_units([name for name in verdict.culprits if not self._find(name)])
         for name in others:
-            if other := self._find(name):
+            if other := self._find(name) or unsupervised.get(name):
                 units.append(other)
         return await self._last_lines.after_action(units, began)
 
@@ -200,17 +207,19 @@ class ActionRunner:
             affected = await find_affected(self._manager, verb, unit, before, may_fail)
         else:  # After a restart by the agent, the restart policy looks at each of the other services by itself.
             affected = AffectedUnits(verb)
-        if action is ServiceAction.RESTART and not replace:
-            job_result = await self._restart_if_running(unit, timeout, before)
-        else:
-            job_result = await self._submit(verb, unit, timeout, replace=replace)
+        async with self._explain_timeout([unit, *affected.names]):
+            if action is ServiceAction.RESTART and not replace:
+                job_result = await self._restart_if_running(unit, timeout, before)
+            else:
+                job_result = await self._submit(verb, unit, timeout, replace=replace)
         if job_result is None:
             return _Verdict(ActionStatus.SKIPPED, "it does not run any more")
         self._permissions.record(unit, is_refused=False)
         propagation = PropagationResult()
         if job_result == "done" and (affected.names or affected.wanted):
             time_left = deadline - self._clock.monotonic()
-            propagation = await wait_for_affected(self._manager, affected, time_left, self._find)
+            async with self._explain_timeout(affected.names):
+                propagation = await wait_for_affected(self._manager, affected, time_left, self._find)
         # The unit itself is judged after that wait, since it may have failed meanwhile.
         if fault := await self._find_fault(action, unit, job_result):
             return fault
@@ -219,6 +228,24 @@ class ActionRunner:
             return _Verdict(ActionStatus.FAILED, propagation.failure, services, propagation.culprits)
         effects = await self._describe_effects(action, unit, before, list(affected.running))
         return _Verdict(ActionStatus.DONE, Message.join("; ", filter(None, (effects, propagation.note))), services)
+
+    @asynccontextmanager
+    async def _explain_timeout(self, names: Sequence[str]) -> AsyncIterator[None]:
+        """Add to a TimedOut what systemd waits for, if one of the units is still stopping."""
+        try:
+            yield
+        except TimedOut as err:
+            if stopping := await self._find_stopping(names):
+                raise TimedOut(messages.describe_slow_stop(err.message, stopping)) from err
+            raise
+
+    async def _find_stopping(self, names: Sequence[str]) -> Unit | None:
+        with suppress(AgentError, TimeoutError):
+            async with asyncio.timeout(_EXPLAIN_TIMEOUT):
+                for name, unit in (await self._manager.read_units(names)).items():
+                    if unit.active_state == "deactivating" and name.endswith(".service"):
+                        return dataclasses.replace(unit, stop_deadline=(await self._details(name)).stop_deadline)
+        return None
 
     async def _submit(self, verb: JobType, unit: str, timeout: float, *, replace: bool) -> str:
         if verb in (JobType.START, JobType.RESTART, JobType.TRY_RESTART):

@@ -257,6 +257,9 @@ class ExitLog:
     async def _read_cause(self, ended: _Exit) -> _Cause:
         description = await self._read_exit(ended)
         unit = replace(ended.unit, main_exit=ended.unit.main_exit or description)
+        if not unit.type:  # The run was over before the agent had read the unit.
+            await self._manager.wait_until_current()
+            unit = replace(unit, type=self._units.get(unit.name, unit).type)
         return _Cause(description, await self._last_lines.after_exit(unit, ended.run.start))
 
     async def _read_exit(self, ended: _Exit) -> str:

@@ -14,7 +14,7 @@ from agent.services.journal.logged_errors import select_errors
 from agent.services.journal.reader import read_entries, read_matching
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
-from agent.services.state.unit_status import awaits_auto_restart, is_between_runs
+from agent.services.state.unit_status import ONE_SHOT, awaits_auto_restart, is_between_runs
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
@@ -185,4 +185,7 @@ class LastLines:
                 )
             if select_invocation(unit, entries, start).output:
                 break
-        return await asyncio.to_thread(select_excerpt, unit, entries, start, self._main_pids.get(unit.name))
+        excerpt = await asyncio.to_thread(select_excerpt, unit, entries, start, self._main_pids.get(unit.name))
+        if unit.type == ONE_SHOT or unit.stop_requested:  # Only a daemon's own failure leads to its log file.
+            return excerpt._replace(lacks_cause=False)
+        return excerpt

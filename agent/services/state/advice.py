@@ -8,6 +8,7 @@ from agent.base.advice import CTL, Command, Message, Text, command, ctl, operand
 from agent.base.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.services.state.facts import Permission, ServiceFacts
+from agent.services.state.slow_stops import KILL, SLOW_STOP, advise_ending_wait
 from agent.services.state.unit_status import OWN_UNIT, join_short_names
 from agent.systemd.units import SystemdDisconnected, SystemdSilent, Trigger, Unit
 
@@ -20,10 +21,11 @@ _START_LIMITS = ("start-limit-hit", "service-start-limit-hit", "unit-start-limit
 def next_command(advice: Message) -> Command | None:
     """Return the last command that root can run at once.
 
-    A reload or `setup` follows an edit, and `disable` is a second choice.
+    A reload or `setup` follows an edit, and `disable` and a kill are second choices.
     """
     for line in reversed(advice.commands):
-        if line not in (DAEMON_RELOAD, RELOAD_AGENT, _SETUP) and agent_verb(line) != "disable":
+        is_second_choice = agent_verb(line) == "disable" or line.words[: len(KILL)] == KILL
+        if line not in (DAEMON_RELOAD, RELOAD_AGENT, _SETUP) and not is_second_choice:
             return line
     return None
 
@@ -48,7 +50,12 @@ def log_command(unit: str) -> Command:
     """Return the command that shows the journal of a unit."""
     if unit.endswith(".service"):
         return agent_command("logs", unit)
-    return command("journalctl", "-n", "50", "-u", unit)
+    return journal_command([unit])
+
+
+def journal_command(units: Sequence[str]) -> Command:
+    """Return the command that shows the journal of any units, also of those that the agent does not supervise."""
+    return command("journalctl", "-n", "50", *(word for unit in units for word in ("-u", unit)))
 
 
 def advise_reading(unit: str, then: Text = "") -> Message:
@@ -73,6 +80,12 @@ def advise_on_disconnection(outage: SystemdDisconnected) -> Message:
 
 def _advise_after_reading(unit: str, line: Command) -> Message:
     return advise_reading(unit, Message(", then `{}`", line))
+
+
+def _advise_running(facts: ServiceFacts, start: Command) -> Message:
+    if facts.was_stopped and not facts.stop_reason:  # The journal has no cause to look for.
+        return Message("run `{}`", start)
+    return _advise_after_reading(facts.unit.name, start)
 
 
 def advise_repair(unit: Unit | Trigger) -> Message:
@@ -118,6 +131,8 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
     """Advise how to get a new process: a start of a service that is down, a restart of one that is active."""
     unit = facts.unit
     verb = "restart" if unit.is_active else "start"
+    if facts.stopping_for >= SLOW_STOP:
+        return advise_reading(unit.name, Message(" to see whether it makes progress. {}", advise_ending_wait(unit)))
     if unit.load_state != "loaded":
         return advise_repair(unit)
     if unit.unloadable:
@@ -133,10 +148,10 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
         line = systemctl(verb, unit.name)
         if unit.active_state == "failed":  # The agent resets the start limit before a start. systemctl does not.
             line = systemctl("reset-failed", unit.name).then(line)
-        return _advise_after_reading(unit.name, line)
+        return _advise_running(facts, line)
     if facts.permission is Permission.NOT_APPLIED:
         return advise_applying()
-    advice = _advise_after_reading(unit.name, agent_command(verb, unit.name))
+    advice = _advise_running(facts, agent_command(verb, unit.name))
     if or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable"):
         return Message("{}; or `{}`", advice, agent_command("disable", unit.name))
     return advice
@@ -148,10 +163,9 @@ def advise_parts(parts: Sequence[Unit]) -> Message:
     repair = systemctl("reset-failed", *names)
     if startable := [part.name for part in parts if part.is_startable and not part.refuses_start]:
         repair = repair.then(systemctl("start", *startable))
-    journal = command("journalctl", "-n", "50", *(word for name in names for word in ("-u", name)))
     return Message(
         "run `{}`, then `{}`. The agent restarts only what [services] patterns matches: add {} there, and run `{}`",
-        journal,
+        journal_command(names),
         repair,
         join_short_names(names),
         _SETUP,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.base.advice import Command, Text
+from agent.base.advice import Command, Message, Text
 from agent.doctor.finding import Level
 from agent.services.state.advice import (
     advise_on_silence,
@@ -12,6 +12,7 @@ from agent.services.state.advice import (
 )
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.problems import Problem, find_problems
+from agent.services.state.slow_stops import SLOW_STOP, advise_ending_wait, describe_stop_wait
 from agent.services.state.unit_status import (
     ONE_SHOT,
     awaits_auto_restart,
@@ -76,6 +77,8 @@ def assess(facts: ServiceFacts) -> Assessment:
     problems = sorted(find_problems(facts, state, should_run=should_run), key=lambda problem: -problem.level.severity)
     if problems:
         reason = problems[0].detail
+    if facts.stopping_for >= SLOW_STOP:  # The kill is no next command, so only the reason can show it.
+        reason = Message("{}. {}", reason, advise_ending_wait(facts.unit))
     return Assessment(state, reason, tuple(problems), should_run)
 
 
@@ -96,6 +99,8 @@ def _find_state(facts: ServiceFacts) -> tuple[ServiceState, Text]:
         return ServiceState.STARTING, "start job queued"
     if unit.has_ended:
         return _find_ended_state(facts)
+    if facts.stopping_for >= SLOW_STOP:
+        return ServiceState.STOPPING, describe_stop_wait(unit)
     if unit.active_state == "deactivating":
         return ServiceState.STOPPING, "systemd is stopping it"
     if facts.crash_loop or awaits_auto_restart(unit):
@@ -141,7 +146,7 @@ def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
         return ServiceState.NOT_INSTALLED, describe_load_fault(unit)
     if unit.load_state != "loaded":
         return ServiceState.BROKEN, describe_load_fault(unit)
-    if unit.active_state == "failed":
+    if unit.active_state == "failed" and not unit.stop_requested:
         return ServiceState.FAILED, f"it failed ({unit.result})"
     if any(trigger.active_state == "failed" for trigger in facts.triggers):
         return ServiceState.FAILED, "a unit that starts it has failed"
@@ -149,7 +154,7 @@ def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
         return ServiceState.SKIPPED, "start condition not met"
     if waiting := [trigger.name for trigger in facts.triggers if trigger.active_state == "active"]:
         return ServiceState.IDLE, f"waiting for activation by {', '.join(waiting)}"
-    if unit.type == ONE_SHOT and unit.since:
+    if unit.type == ONE_SHOT and unit.since and unit.active_state != "failed":
         return ServiceState.FINISHED, "one-shot completed"
     if is_enabled(unit):
         return ServiceState.STOPPED, "stopped"

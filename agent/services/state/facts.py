@@ -53,6 +53,12 @@ class ServiceFacts(Struct, frozen=True):
     """Why the agent does not restart the service, or not yet."""
     stop_reason: Text = ""
     """Names the unit because of which systemd stopped the service, if there is one."""
+    was_stopped: bool = False
+    """A stop job has ended it, or has followed its end."""
+    stopped_by: Text = ""
+    """Who has asked the agent for that stop. Empty if the agent does not know, as after `systemctl stop`."""
+    stopping_for: float = 0.0
+    """Seconds since the stop began, if it has not finished."""
     will_restart: bool = False
     """The agent restarts the service after a delay."""
     reached_limit: bool = False

@@ -24,6 +24,7 @@ from agent.services.state.advice import (
     advise_trigger,
 )
 from agent.services.state.facts import Permission, ServiceFacts
+from agent.services.state.slow_stops import SLOW_STOP, describe_stop_wait
 from agent.services.state.unit_status import (
     ONE_SHOT,
     describe_load_fault,
@@ -192,7 +193,7 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
         suffix = Message(": {}", outlook) if outlook else ""
         detail = Message("it is enabled and down ({}){}", systemd_state, suffix)
         return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
-    if unit.active_state == "failed":
+    if unit.active_state == "failed" and not unit.stop_requested:
         detail = Message("it failed ({}), and is not enabled", unit.result)
         if facts.triggers:
             detail = Message("{}: {} starts it", detail, ", ".join(trigger.name for trigger in facts.triggers))
@@ -203,9 +204,21 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
 
 
 def _add_stop_reason(facts: ServiceFacts, outlook: Text) -> Text:
-    if not facts.stop_reason or outlook == facts.stop_reason:
+    reason = _describe_stop(facts)
+    if not reason or outlook == reason:
         return outlook
-    return Message.join("; ", filter(None, (facts.stop_reason, outlook)))
+    return Message.join("; ", filter(None, (reason, outlook)))
+
+
+def _describe_stop(facts: ServiceFacts) -> Text:
+    """Say why a stop has not finished, or who has caused it. Empty if the agent does not know."""
+    if facts.stopping_for >= SLOW_STOP:
+        return describe_stop_wait(facts.unit)
+    if facts.stop_reason or not facts.was_stopped:
+        return facts.stop_reason
+    if facts.stopped_by:
+        return Message("an operator stopped it ({})", facts.stopped_by)
+    return "an operator stopped it"
 
 
 def _describe_restart_outlook(facts: ServiceFacts) -> Text:
@@ -214,6 +227,8 @@ def _describe_restart_outlook(facts: ServiceFacts) -> Text:
         return describe_load_fault(facts.unit)
     if facts.will_restart:
         return "the agent restarts it after a delay"
+    if facts.was_stopped and not facts.stop_reason:  # The operator's stop is the reason.
+        return ""
     return facts.no_restart_reason
 
 

@@ -11,11 +11,12 @@ from agent.services.permissions import Permissions
 from agent.services.restart.crash_loops import CrashLoopDetector
 from agent.services.restart.incidents import Incidents
 from agent.services.restart.restarter import Restarter
+from agent.services.saved_state import SavedStateFile
 from agent.services.state.assessment import Assessment, assess
 from agent.services.state.facts import Health, ServiceFacts
 from agent.services.state.problems import Problem, assess_trigger
 from agent.services.state.row import to_service
-from agent.services.state.unit_status import OWN_UNIT
+from agent.services.state.unit_status import OWN_UNIT, find_essential_parts
 from agent.services.table.change_log import StateChangeLog
 from agent.services.table.events import ServiceEvents
 from agent.services.table.units import UnitTable
@@ -34,7 +35,7 @@ class StateTracker:
         clock: Clock,
         health: Callable[[Unit], Health | None],
         incidents: Incidents,
-        has_run: Callable[[str], bool],
+        saved: SavedStateFile,
     ) -> None:
         self._table = table
         self._units = table.units
@@ -42,13 +43,15 @@ class StateTracker:
         self._permissions = permissions
         self._clock = clock
         self._health = health
-        self._has_run = has_run
+        self._saved = saved
         self.crash_loops = CrashLoopDetector(clock)
         self.events = ServiceEvents(self.service, self._log_change)
         self.change_log = StateChangeLog(incidents)
         self.triggers: Sequence[Trigger] = ()
         self.start_errors: dict[str, Text] = {}
         """Unit -> why the agent could not restart it. Removed when the unit is up."""
+        self.stopped_by: dict[str, Text] = {}
+        """Unit -> who has asked the agent to stop it. Removed when the unit starts."""
 
     def service(self, unit: Unit) -> Service:
         """Return a unit as the API shows it."""
@@ -57,6 +60,12 @@ class StateTracker:
     def assess(self, unit: Unit) -> Assessment:
         """Return the state of a unit."""
         return assess(self._facts(unit))
+
+    def find_failed_unit(self, unit: Unit) -> Unit | None:
+        """Return the unit whose last lines may explain a failure of a service: itself, or a part of it."""
+        if self.assess(unit).has_failed:
+            return unit
+        return next(iter(find_essential_parts(unit)), None)
 
     def find_trigger_problems(self) -> dict[str, Problem]:
         """Return the problems of triggers that have no service in the table, such as a socket with Accept=yes."""
@@ -71,6 +80,7 @@ class StateTracker:
         """Forget a unit that no longer exists."""
         self.crash_loops.forget(name)
         self.start_errors.pop(name, None)
+        self.stopped_by.pop(name, None)
         self.change_log.forget(name)
 
     def refresh(self, name: str | None = None) -> None:
@@ -92,20 +102,28 @@ class StateTracker:
             permission=self._permissions.of(unit),
             no_restart_reason=no_restart_reason,
             stop_reason=restarter.propagated_stops.reason(unit),
+            was_stopped=self._was_stopped(unit),
+            stopped_by=self.stopped_by.get(unit.name, ""),
+            stopping_for=self.time_in_state(unit, "deactivating"),
             will_restart=restarter.next_restart(unit.name) is not None,
             reached_limit=restarter.reached_limit(unit.name),
             # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.
             crash_loop=unit.name != OWN_UNIT and self.crash_loops.is_crash_looping(unit),
-            starting_for=self._starting_for(unit),
+            starting_for=self.time_in_state(unit, "activating"),
             pause_reason=restarter.pauses.reason(unit.name),
             start_error=self.start_errors.get(unit.name, ""),
-            has_run=self._has_run(unit.name),
+            has_run=self._saved.has_run(unit.name),
             silence=self._table.silence,
         )
 
-    def _starting_for(self, unit: Unit) -> float:
-        """Return the seconds since the start of a unit began. 0 unless it is activating."""
-        if unit.active_state == "activating" and unit.since > 0:
+    def _was_stopped(self, unit: Unit) -> bool:
+        if not unit.has_ended or unit.name in self._saved.state.waiting:
+            return False
+        return unit.stop_requested or self._saved.was_stopped(unit)
+
+    def time_in_state(self, unit: Unit, active_state: str) -> float:
+        """Return the seconds for which a unit has been in a state. 0 if it is in another one."""
+        if unit.active_state == active_state and unit.since > 0:
             return self._clock.now().timestamp() - unit.since / 1e6
         return 0.0
 

@@ -56,6 +56,8 @@ def _select_journals(report: ActionReport) -> list[str]:
 
 def _may_have_logged(service: ServiceResult, step: ActionResult) -> bool:
     """Return whether the journal of the service can explain a failed action."""
+    if step.explanation.commands:  # The agent knows better, as when another unit has failed.
+        return False
     is_refused = step.result == "unsupported" or service.state == "masked"
     return not is_refused and step.action not in ("enable", "disable")
 

@@ -44,7 +44,7 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
     yield from map(Verbatim, failed.journal)
     if failed.failed_service and failed.journal_lacks_cause:
         yield Message("For {} on {}, {}.", failed.failed_service, failed.plan.label, NO_CAUSE)
-    elif failed.failed_service:
+    elif failed.failed_service and not Message.of(failed.detail).commands:
         yield direct_to_head(advise_logs([failed.failed_service]), failed.plan.agent.head)
 
 

@@ -1,0 +1,46 @@
+"""What systemd waits for during a stop, and how to end the wait. Pure."""
+
+from __future__ import annotations
+
+import math
+from datetime import UTC, datetime
+
+from agent.base.advice import Message, command, moment, operands
+from agent.base.formatting import rfc3339
+from agent.systemd.units import Unit
+
+SLOW_STOP = 5.0
+"""Seconds after which a stop is explained."""
+KILL = ("systemctl", "kill", "--signal=KILL")
+
+_AWAITED = {
+    "stop": "its ExecStop= command to end",
+    "stop-post": "its ExecStopPost= command to end",
+    "stop-watchdog": "its processes to exit after the missed watchdog",
+    "stop-sigkill": "its processes to exit after SIGKILL",
+    "final-sigkill": "its remaining processes to exit after SIGKILL",
+    "final-sigterm": "its remaining processes to exit",
+}
+"""Sub-state -> what systemd waits for."""
+
+
+def describe_stop_wait(unit: Unit) -> Message:
+    """Say what systemd waits for, and until when."""
+    wait = Message("systemd waits for {}", _AWAITED.get(unit.sub_state, "its processes to exit"))
+    if unit.stop_deadline == math.inf:
+        return Message("{}, without a time limit (TimeoutStopSec=infinity)", wait)
+    if not unit.stop_deadline:
+        return wait
+    deadline = rfc3339(datetime.fromtimestamp(unit.stop_deadline, UTC))
+    return Message("{}, {} (TimeoutStopSec=)", wait, moment(deadline, "until "))
+
+
+def advise_ending_wait(unit: Unit) -> Message:
+    """Advise how to end the wait. The warning comes first, because a screen sets the command off after it."""
+    if unit.sub_state.endswith("-sigkill"):
+        return Message("A process that survives SIGKILL usually waits for a disk or an NFS server")
+    return Message(
+        "Ending the wait kills the daemon, and its unsaved data is lost. Do not do that to a database that is "
+        "still saving. To kill it, run `{}`",
+        command(*KILL, *operands(unit.name), root=True),
+    )
