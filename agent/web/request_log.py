@@ -129,7 +129,8 @@ class RequestLogger:
             fields.pop("audit", None)  # Health checks and other agents repeat their requests, and report what lasts.
             log.debug("Request refused", **fields, reason=error.reason)
         else:
-            log.warning(
+            write = log.info if _is_routine(entry, error) else log.warning
+            write(
                 "Request failed" if status >= 500 else "Request refused",
                 **fields,
                 code=error.code,
@@ -183,6 +184,15 @@ class RequestLogger:
             return False
         delay = self._live.config.heartbeat.timeout
         return not self._refusals.should_log(entry.request.remote or "", error.reason, delay)
+
+
+def _is_routine(entry: RequestLog, error: AgentError) -> bool:
+    """Return whether an error is part of scheduled work.
+
+    A cleanup waits for its turn. A check asks a head that is off, and the findings tell whether that is a fault.
+    """
+    is_polled = entry.route is not None and entry.route.is_polled
+    return error.code == "busy" or (is_polled and error.code == "unreachable")
 
 
 def _look_up_user_name(uid: int) -> str | None:

@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 from agent.services.journal import invocations as ids
 from agent.services.journal.evidence import MAX_LINE_LENGTH
 from agent.services.journal.excerpt import MAX_LINES, Excerpt, merge_excerpts, select_excerpt
+from agent.services.journal.invocations import time_of
 from agent.services.journal.logged_errors import select_errors
 from agent.services.journal.unassigned import add_unassigned, match_unassigned
 from agent.systemd.units import Unit
-from tests.services.daemons.faults import DAEMONS, HEALTHY
+from tests.services.daemons.faults import CRASH, DAEMONS, HEALTHY
 from tests.services.daemons.recording import STARTS, parse_line, read_failures
 
 FAILURES = {(failure.daemon, failure.fault): failure for failure in read_failures()}
@@ -67,6 +68,13 @@ def test_each_fault_is_recorded():
 def test_a_daemon_that_keeps_running_shows_its_fault_and_a_healthy_one_no_error(name):
     errors = select_errors(RUNNING[name].entries, since=0)
     assert RUNNING[name].is_named_in(errors), errors
+
+
+def test_a_healthy_start_shows_only_what_its_daemon_calls_an_error():
+    starts = [run for (_, fault), run in (RUNNING | FAILURES).items() if fault in (HEALTHY, CRASH)]
+    for start in starts:
+        running = [entry for entry in start.entries if time_of(entry) < 5]  # The crash comes later.
+        assert all(" error: " in line for line in select_errors(running, since=0)), start.daemon
 
 
 @pytest.mark.parametrize("priority", "4567")

@@ -155,6 +155,26 @@ async def test_only_the_reads_of_status_are_logged_for_debugging(heads, path, le
     assert (status, levels) == (200, [level, level])
 
 
+@pytest.mark.parametrize(("path", "level"), [("/head/doctor", "info"), ("/head/files/trash", "warning")])
+async def test_a_head_that_status_cannot_reach_is_left_to_the_findings(heads, path, level):
+    first, second = heads
+    await first.know(second, url="https://127.0.0.1:1")
+    with log_lines() as lines:
+        await first.ask("GET", path, headers={"X-Head": second.uid})
+    assert [(line["log_level"], line["code"]) for line in lines if line["event"] == "Request failed"] == [
+        (level, "unreachable")
+    ]
+
+
+async def test_a_cleanup_that_must_wait_is_audited_without_a_warning(heads):
+    first, _ = heads
+    async with first.agent.heads.lock.hold("prune images"):
+        with log_lines() as lines:
+            await first.ask("DELETE", "/head/files/unused")
+    (line,) = (line for line in lines if line["event"] == "Request refused")
+    assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)
+
+
 async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:

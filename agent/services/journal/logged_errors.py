@@ -15,6 +15,8 @@ _COMPLAINT = re.compile(
     r"(?i)(?<!\S)(?<!\b0 )(?<!\bno )(?:error|failed|cannot|can't|could not|couldn't|unable|invalid)(?![\w=-]|\.\w|: 0)"
 )
 """Stricter than the wording that explains a failure: here, nothing else shows that something is wrong."""
+_NOTICE = re.compile(r"(?i)\bto (?:suppress|silence|disable) this (?:message|warning)")
+"""A program does not offer to hide an error."""
 
 
 def select_errors(entries: Sequence[Entry], since: float) -> tuple[str, ...]:
@@ -28,4 +30,4 @@ def select_errors(entries: Sequence[Entry], since: float) -> tuple[str, ...]:
 def _is_error(line: Line) -> bool:
     if line.evidence >= Evidence.ERROR:
         return True
-    return line.severity is Severity.UNKNOWN and _COMPLAINT.search(line.text) is not None
+    return line.severity is Severity.UNKNOWN and bool(_COMPLAINT.search(line.text)) and not _NOTICE.search(line.text)

@@ -32,7 +32,7 @@ umount --quiet full; rm -rf {paths}; tar -C / -xf /root/saved.tar
 
 def _hide_machine(text: str) -> str:
     """Remove what daemons report about the kernel of the machine, and about their own build."""
-    return re.sub(r"(?m)(Kernel version: |running on Linux |built with ).*", r"\1...", text)
+    return re.sub(r"(?m)(Kernel version: |OS Version: +|[Rr]unning on Linux |built with ).*", r"\1...", text)
 
 
 def _read_journal(head: Head, *options: str) -> list[Entry]:
