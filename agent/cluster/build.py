@@ -141,7 +141,9 @@ def build_cluster(
             *ca_routes.routes(rotation),
             *peer_routes.routes(etcd, records),
         ],
-        checks=cluster_checks(database, heads.service, registry, interruptions, maintenance.state_disk, clock),
+        checks=cluster_checks(
+            database, heads.service, heads.stops, registry, interruptions, maintenance.state_disk, clock
+        ),
         metrics=[partial(member_metrics, database.members, lambda: records.has_quorum)],
         tasks=[membership.raise_bugs, partial(clock_check.run, runtime.loops)],
         periodic=periodic,

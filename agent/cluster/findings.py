@@ -43,6 +43,7 @@ from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
 from agent.heads.voters import wanted_voters
+from agent.heartbeat.planned_stops import PlannedStops
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
@@ -90,6 +91,7 @@ class DatabaseFacts(Struct, frozen=True):
 def cluster_checks(
     database: DatabaseManager,
     heads: HeadService,
+    stops: PlannedStops,
     registry: HeadRegistry,
     interruptions: Interruptions | None,
     state_disk: StateDirectory,
@@ -99,7 +101,7 @@ def cluster_checks(
     return [
         DoctorCheck("database", partial(_examine_database, database, registry, state_disk, clock)),
         DoctorCheck(
-            _MEMBERS, partial(_examine_members, database, heads, lambda: registry.members, interruptions, clock)
+            _MEMBERS, partial(_examine_members, database, heads, stops, lambda: registry.members, interruptions, clock)
         ),
     ]
 
@@ -137,6 +139,7 @@ async def _examine_database(
 async def _examine_members(
     database: DatabaseManager,
     heads: HeadService,
+    stops: PlannedStops,
     read_members: Callable[[], ClusterMembers],
     interruptions: Interruptions | None,
     clock: Clock,
@@ -182,6 +185,7 @@ async def _examine_members(
         with_agent,
         self_uid,
         maintenance=maintenance,
+        rebooting=stops.list_excused(),
         up=up,
         down=down,
         starting=starting,
@@ -255,6 +259,7 @@ def check_members(
     self_uid: str,
     *,
     maintenance: Collection[str] = (),
+    rebooting: Collection[str] = (),
     up: Collection[str] = (),
     down: Collection[str] = (),
     starting: Collection[str] = (),
@@ -265,8 +270,10 @@ def check_members(
 
     `heads` are the uids of all heads with an agent, and `maintenance`, `up` and `down` those of heads in that state.
     The heads in `starting` have joined or come up within MAX_START_TIME. `can_write`: the database has its quorum,
-    which may include members that do not answer here.
+    which may include members that do not answer here. The heads in `rebooting` are away after a planned stop, or have
+    just returned. The check of the heads reports them, so here they count only towards a lost quorum.
     """
+    excused = dict.fromkeys(rebooting, "after a planned stop") | dict.fromkeys(maintenance, "in maintenance")
     voters = [member for member in members if member.is_voter]
     unchecked = [member.head_uid for member in voters if member.is_unchecked]
     unhealthy = [member.head_uid for member in voters if not member.healthy and not member.is_unchecked]
@@ -276,7 +283,8 @@ def check_members(
     if unchecked:
         predicate = "may keep up" if lagging else "are connected"
     count = f"{len(voters) - len(unhealthy)} of {len(voters)} voters {predicate}"
-    finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy], count, set(heads) - {*up})
+    removable = set(heads) - {*up, *rebooting}
+    finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy], count, removable)
     absent = [uid for uid in unhealthy if uid not in up]
     has_quorum = len(voters) - len(unhealthy) >= quorum
     if can_write and not has_quorum:
@@ -295,11 +303,15 @@ def check_members(
         answering = {head_name(member.head_uid, self_uid) for member in voters if member.has_no_leader}
         finding = replace(finding, items=tuple(name for name in finding.items if name not in answering))
     advise = partial(
-        _advise_head_without_vote, down=down, starting=starting, absent_voters=[uid for uid in absent if uid in heads]
+        _advise_head_without_vote,
+        down=down,
+        starting=starting,
+        rebooting=rebooting,
+        absent_voters=[uid for uid in absent if uid in heads],
     )
     if unhealthy and has_quorum:
-        if all(uid in maintenance for uid in unhealthy):
-            finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; in maintenance")
+        if all(uid in excused for uid in unhealthy):
+            finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; {excused[unhealthy[0]]}")
         elif not any(uid in heads for uid in unhealthy):
             finding = reword(finding, todo=_HEAD_WAS_REMOVED)
         elif lagging == unhealthy:
@@ -314,16 +326,17 @@ def check_members(
         is_joining = any(uid in starting and uid not in down for uid in others)
         hint = "wait a minute: another head is joining" if is_joining else "see the finding about the third head"
         finding = reword(finding, todo=hint)
-        if others <= set(maintenance):
-            finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; the other heads are in maintenance")
-    found = [_describe_unchecked(uid, in_maintenance=uid in maintenance) for uid in unchecked]
+        if others <= excused.keys():
+            state = "in maintenance" if others <= set(maintenance) else "away as planned"
+            finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; the other heads are {state}")
+    found = [_describe_unchecked(uid, excused.get(uid)) for uid in unchecked]
     if not unchecked or finding.level is not Level.OK:  # Otherwise it is not known how many may fail.
         found.insert(0, finding)
     needs_voter = len(voters) < wanted_voters(len(heads))
     for member in members:
         if member.is_voter or ((member.healthy or member.is_unchecked) and not needs_voter):
             continue  # A surplus head has a copy without a vote.
-        if member.head_uid in maintenance:
+        if member.head_uid in excused:
             continue
         answers = member.healthy or member.lags
         detail = "its member has no vote" + (": it has not caught up" if answers else ", and does not answer")
@@ -331,18 +344,18 @@ def check_members(
         subject, silent = head_name(member.head_uid, self_uid), [] if member.healthy else [member.head_uid]
         found.append(warning(_MEMBERS, subject, detail, advice, cause="member-without-vote", items=silent))
     if needs_voter and len(voters) == len(members):
-        for uid in sorted(set(heads) - _head_uids(members) - set(maintenance)):
+        for uid in sorted(set(heads) - _head_uids(members) - excused.keys()):
             detail = "it has no member of the database"
             found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
 
 
-def _describe_unchecked(uid: str, *, in_maintenance: bool) -> Finding:
+def _describe_unchecked(uid: str, excuse: str | None) -> Finding:
     detail = "its etcd is connected, but cannot be checked through its agent"
-    if in_maintenance:
-        return ok(_MEMBERS, uid, f"{detail}; in maintenance")
+    if excuse:
+        return ok(_MEMBERS, uid, f"{detail}; {excuse}")
     todo = Message(
-        "run there `{}`. If the agent runs, check that head's load, and then the firewalls between the heads",
+        "run there `{}`. If the agent runs, check the firewalls between the heads",
         command("systemctl", "status", AGENT_UNIT, on=uid),
     )
     return warning(_MEMBERS, uid, detail, todo, cause="member-unreachable", items=[uid])
@@ -359,16 +372,21 @@ def _advise_running_heads(peer_port: int) -> Message:
 
 
 def _advise_head_without_vote(
-    uid: str, *, down: Collection[str], starting: Collection[str], absent_voters: Sequence[str]
+    uid: str,
+    *,
+    down: Collection[str],
+    starting: Collection[str],
+    rebooting: Collection[str],
+    absent_voters: Sequence[str],
 ) -> Text:
     if uid in down:
         return Message(
             "the head is down: bring it back into this cluster, or remove it with `{}`", ctl("heads", "evict", uid)
         )
+    if lost := [voter for voter in absent_voters if voter not in rebooting]:
+        return Message("first start or evict {}: etcd adds no voter meanwhile", Message.join(", ", map(head, lost)))
     if absent_voters:
-        return Message(
-            "first start or evict {}: etcd adds no voter meanwhile", Message.join(", ", map(head, absent_voters))
-        )
+        return Message("wait for {}: etcd adds no voter meanwhile", Message.join(", ", map(head, absent_voters)))
     if uid in starting:
         return "wait a minute: the agents add its vote"
     return Message(

@@ -18,6 +18,7 @@ from agent.heads.peer_status import PeerStatus
 from agent.heads.routes import routes
 from agent.heads.service import HeadService
 from agent.heartbeat.build import Heartbeats
+from agent.heartbeat.planned_stops import PlannedStops
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.maintenance_lock import MaintenanceLock
 
@@ -32,6 +33,7 @@ class Heads(Feature, frozen=True, kw_only=True):
 
     service: HeadService
     peer_status: PeerStatus
+    stops: PlannedStops
     peer_clocks: PeerClocks
     lock: MaintenanceLock
     certificate_checks: Sequence[DoctorCheck]
@@ -60,6 +62,7 @@ def build_heads(
         records=records,
         detector=heartbeats.detector,
         firewall=heartbeats.firewall,
+        stops=heartbeats.stops,
         peers=core.peers,
         pinned_ca_client=pinned_ca_client,
         peer_clocks=peer_clocks,
@@ -74,6 +77,7 @@ def build_heads(
     return Heads(
         service=service,
         peer_status=peer_status,
+        stops=heartbeats.stops,
         peer_clocks=peer_clocks,
         lock=lock,
         certificate_checks=certificate_checks(

@@ -15,10 +15,11 @@ from msgspec.structs import replace
 
 from agent import __version__
 from agent.base import advice
-from agent.base.advice import Message, Text, command, ctl, systemctl
+from agent.base.advice import Message, Text, command, ctl, moment, systemctl
 from agent.base.dns import is_address, start_lookup
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
+from agent.base.formatting import rfc3339
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT
@@ -32,6 +33,7 @@ from agent.heads.split_clusters import find_split_heads
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.firewall_check import FirewallCheck
 from agent.heartbeat.message import PROTOCOL
+from agent.heartbeat.planned_stops import PlannedStop, PlannedStops
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import NO_RECORD_ADVICE
 from agent.peers.head_status import HeadState, HeadStatus
@@ -64,6 +66,10 @@ class HeadFacts(Struct, frozen=True):
     """True if its agent answered a request just now."""
     may_be_returning: bool = False
     """True if it answers, but not for so long that its heartbeats are overdue."""
+    stop: PlannedStop | None = None
+    """Its announced stop, while it has time to return."""
+    is_returning: bool = False
+    """True if it restarts its agent, or has just come back from a planned stop."""
 
 
 class HeadChecks(Struct, frozen=True, kw_only=True):
@@ -74,6 +80,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
     records: RecordStore
     detector: FailureDetector
     firewall: FirewallCheck
+    stops: PlannedStops
     peers: HttpPeerClient
     pinned_ca_client: PinnedCaClient
     peer_clocks: PeerClocks
@@ -169,6 +176,8 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
             protocol=heartbeat.protocol if heartbeat else None,
             has_agent=bool(head.url),
             seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
+            stop=self.stops.find(uid),
+            is_returning=self.stops.is_returning(uid),
         )
 
 
@@ -226,11 +235,15 @@ def check_head_states(
         has_verdict = head.state != "unknown" or head.seconds_in_state is not None
         if head.uid == self_uid or head.state in ("up", "maintenance") or (head.has_agent and not has_verdict):
             continue
+        if head.is_returning or (head.stop and head.may_be_returning):
+            continue
         evict = ctl("heads", "evict", head.uid)
         if not head.has_agent:
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
             todo = Message("install an agent there and let it join, or remove it with `{}`", evict)
             found.append(warning("heads", head.uid, detail, todo, cause="head-without-agent"))
+        elif head.stop and not head.answers:
+            found.append(_report_stop(head, head.stop))
         elif head.state in ("down", "suspect") and head.may_be_returning:
             detail = f"it is {head.state}, but its agent answers, so it may be coming back"
             todo = Message("wait a few seconds, then run `{}`", ctl("status"))
@@ -257,6 +270,15 @@ def check_head_states(
     count = Counter(head.state for head in heads)
     maintenance = f", {count['maintenance']} in maintenance" if count["maintenance"] else ""
     return found or [ok("heads", "all heads", f"{count['up']} of {len(heads)} up{maintenance}")]
+
+
+def _report_stop(head: HeadFacts, stop: PlannedStop) -> Finding:
+    time = rfc3339(stop.time.replace(microsecond=0))
+    detail = Message("its agent has stopped in order {}, as for a reboot", moment(time, "at "))
+    todo = Message("wait for it to return; if it should be back by now, {}", _look_at(head.uid))
+    if head.state == "unknown":  # Without a quorum there is no verdict.
+        return warning("heads", head.uid, detail, todo, cause="head-not-up")
+    return warning("heads", head.uid, detail, todo, cause="head-down")
 
 
 def _look_at(uid: str) -> Message:
@@ -324,6 +346,7 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
         for head in heads
         if head.state == "up"
         and head.has_agent
+        and not head.is_returning
         and not (head.seconds_in_state is not None and 0 <= head.seconds_in_state < timeout / 2)
     }
     listeners = [
@@ -346,9 +369,7 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
             )
         elif head.request_error is not None:
             detail = Message("it sends heartbeats, but did not answer a request: {}", head.request_error)
-            todo = Message(
-                "{}, and check its load. Then check the firewalls and the MTU between the heads", _look_at(uid)
-            )
+            todo = Message("{}. Then check the firewalls and the MTU between the heads", _look_at(uid))
             found.append(warning("links", uid, detail, todo, cause="head-not-answering"))
     return found or [ok("links", "all heads", "all heads that are up hear each other")]
 

@@ -117,6 +117,12 @@ class FailureDetector:
         if heartbeat.stopping or heartbeat.stopped or any(p.state is not HeadState.UP for p in self.peers.values()):
             self._evaluate(now)
 
+    def adopt_stop(self, uid: str, run_id: str, age: float) -> None:
+        """Record that a head announced its stop `age` seconds ago, unless this head knows a run of it."""
+        self._update_peers()
+        if (peer := self.peers.get(uid)) is not None and not peer.run_id:
+            peer.report_stopped(run_id, self._clock.monotonic() - age, is_heard=False)
+
     def tick(self) -> None:
         """Update the states for the time that has passed."""
         now = self._clock.monotonic()

@@ -1,9 +1,13 @@
-"""Remembers when each head was lost without announcing it. This head's own agent counts too."""
+"""Remembers when each head was lost without announcing it. This head's own agent counts too.
+
+The same file has the beginning of each head's last planned downtime.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from datetime import UTC, datetime
 
 import msgspec
 from msgspec import Struct
@@ -30,6 +34,8 @@ class _SavedLosses(Struct):
     """The agent has started, and has not announced its stop."""
     times: dict[str, list[Timestamp]] = {}
     """By membership. They are times of the wall clock, because they must outlast a reboot."""
+    first_stops: dict[str, Timestamp] = {}
+    """By uid. Agents before 0.10.0 ignore it."""
 
 
 class LossHistory:
@@ -78,6 +84,17 @@ class LossHistory:
             for uid in uids
             if not self._detector.is_in_maintenance(uid)
         }
+
+    def read_first_stop(self, uid: str) -> datetime | None:
+        """Return when the last planned downtime of a head began."""
+        time = self._state.first_stops.get(uid)
+        return datetime.fromtimestamp(time, UTC) if time is not None else None
+
+    def record_first_stop(self, uid: str, time: datetime) -> None:
+        """Save when a planned downtime began, so that a restart of this agent does not extend it."""
+        kept = {other: began for other, began in self._state.first_stops.items() if other in self._detector.peers}
+        self._state.first_stops = {**kept, uid: time.timestamp()}
+        self.saver.changed.set()
 
     def _on_state_change(self, peer: MonitoredPeer, _before: HeadState) -> None:
         if peer.state is HeadState.UP:

@@ -7,14 +7,15 @@ from collections.abc import AsyncIterator, Sized
 from prometheus_client.metrics_core import Metric
 
 from agent.heartbeat.losses import LossHistory
+from agent.heartbeat.planned_stops import PlannedStops
 from agent.heartbeat.service import HeartbeatService
 from agent.web.exposition import gauge, histogram
 
 
 async def heartbeat_metrics(
-    heartbeat: HeartbeatService, heartbeat_connections: Sized, losses: LossHistory
+    heartbeat: HeartbeatService, heartbeat_connections: Sized, losses: LossHistory, stops: PlannedStops
 ) -> AsyncIterator[Metric]:
-    """Yield the connections for heartbeats, the lost heads, and the delay of the timer that sends them."""
+    """Yield the connections for heartbeats, the lost and the stopped heads, and the delay of the timer that sends them."""
     yield gauge(
         "heartbeat_round_trip_seconds",
         "Smoothed TCP round-trip time of the heartbeat connection to another head.",
@@ -31,6 +32,12 @@ async def heartbeat_metrics(
         "recent_losses",
         "How often a head or its agent was lost in the last hour without announcing it.",
         losses.count_recent(),
+        "head",
+    )
+    yield gauge(
+        "planned_stop",
+        "1 if another head has stopped in order, as for a reboot, and still has time to return.",
+        stops.judge_all(),
         "head",
     )
     yield histogram(

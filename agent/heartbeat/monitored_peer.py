@@ -43,6 +43,8 @@ class MonitoredPeer:
     """`last_heard` by this head's wall clock at the last change of state."""
     stopped_at: float | None = None
     """When it announced its stop. None once it is heard again."""
+    returned_at: float = NEVER
+    """When this head learned that it runs again after an announced stop that had changed its state."""
     answers_since: float = NEVER
     """When its agent first answered a request after `last_heard`. An earlier time means nothing."""
     consecutive_heartbeats: int = 0
@@ -95,6 +97,7 @@ class MonitoredPeer:
     def receive(self, heartbeat: HeartbeatMessage, received_at: float) -> None:
         """Record a heartbeat that this head received."""
         if heartbeat.boot != self.run_id:
+            self._note_return(received_at)
             self._begin_run(heartbeat.boot)
         elif self.stopped_at is not None:
             self._wrongly_stopped_run_id, self.stopped_at = heartbeat.boot, None
@@ -128,6 +131,7 @@ class MonitoredPeer:
     def report_running(self, since: float) -> None:
         """Record that other heads receive heartbeats of a run that began before `since`."""
         if self.stopped_at is not None and since > self.stopped_at:
+            self._note_return(self.last_heard)
             self._begin_run("")
 
     def count_heartbeat(self, timeouts: HeartbeatConfig) -> None:
@@ -150,6 +154,10 @@ class MonitoredPeer:
         self._is_stop_a_restart = is_restart
         self._is_stop_indirect = False
         self.report_heard(stopped_at)
+
+    def _note_return(self, heard_at: float) -> None:
+        if self.stopped_at is not None and self.state is not HeadState.UP:
+            self.returned_at = heard_at
 
     def _begin_run(self, run_id: str) -> None:
         if self.run_id:

@@ -14,6 +14,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.message import MAX_AGE
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, is_time
 from agent.records.record import Kind, Record
@@ -85,6 +86,7 @@ class SharedFailureDetector:
         self._update_records(await self._store.list_records(Kind.VERDICT))
         if not self._store.has_quorum:
             return
+        self._adopt_stops()
         for change in self._pending_changes(self._get_members()):
             if isinstance(change, Put) and self._is_blocked is not None and await self._is_blocked(change.uid):
                 continue
@@ -152,6 +154,14 @@ class SharedFailureDetector:
             _, delay = self._deleted.get(uid, (now, _MIN_REPEAT_DELAY / 2))
             self._deleted[uid] = now, min(2 * delay, _MAX_REPEAT_DELAY)
         self._records = current
+
+    def _adopt_stops(self) -> None:
+        """Tell the detector of the stops that were announced before this agent started."""
+        for uid, (record, _, _) in (self._records or {}).items():
+            time = record.last_seen or record.since
+            if record.clean and is_time(time):
+                age = (self._clock.now() - datetime.fromisoformat(time)).total_seconds()
+                self._detector.adopt_stop(uid, record.boot, min(max(0.0, age), MAX_AGE))
 
     def _pending_changes(self, members: ClusterMembers) -> Iterator[Change]:
         """Yield what this head has to write. Each change is decided after the previous one is committed."""

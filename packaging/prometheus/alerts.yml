@@ -10,6 +10,11 @@ groups:
           last_over_time(clusterware_head_info[30d])
           and on (head) (clusterware_head_state{state="maintenance"} == 1)
 
+      # The heads that have stopped in order, as for a reboot, and still have time to return. The other heads report
+      # this, and none of them may disagree. So a single head is never among them.
+      - record: clusterware_head:planned_stop
+        expr: min by (head) (clusterware_head_planned_stop) == 1
+
       # The name of each head. It is the description in `cw-headctl heads`, by default the host name.
       - record: clusterware_head:name
         expr: |
@@ -21,7 +26,9 @@ groups:
           )
 
       - alert: ClusterWareHeadNotScraped
-        expr: up{job="clusterware-heads"} == 0 unless on (instance, job) clusterware_head:maintenance
+        expr: |
+          up{job="clusterware-heads"} == 0 unless on (instance, job) clusterware_head:maintenance
+          unless on (instance, job) (last_over_time(clusterware_head_info[30d]) and on (head) clusterware_head:planned_stop)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -35,6 +42,7 @@ groups:
             clusterware_head_state{state="down"}
             and on (instance, job) clusterware_head_standing{standing="minority"} == 0
           ) * on (head) group_left (name) clusterware_head:name == 1
+          unless on (head) clusterware_head:planned_stop
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -95,6 +103,7 @@ groups:
             unless on (instance, job) clusterware_head_database_quorum == 0
           ) * on (head) group_left (name) clusterware_head:name
           unless on (head) clusterware_head:maintenance
+          unless on (head) clusterware_head:planned_stop
           unless on (head) ALERTS{alertname="ClusterWareHeadDown"}
         for: 5m
         labels: {severity: warning}
@@ -373,6 +382,7 @@ groups:
         expr: |
           clusterware_head_findings
           unless on (instance, job) clusterware_head:maintenance
+          unless clusterware_head_findings{cause="head-down", level="warning"}
           unless (clusterware_head_findings{check=~"services|health checks"}
             and on (instance, job) ALERTS{alertname=~"ClusterWare(Service.*|HealthCheckFailed|HealingPaused)"})
           unless (clusterware_head_findings{check=~"database|database members|heads|links"}
