@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 from msgspec import Struct
@@ -43,7 +43,7 @@ from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
 from agent.heads.voters import wanted_voters
-from agent.heartbeat.planned_stops import PlannedStops
+from agent.heartbeat.planned_stops import RETURN_TIME, PlannedStops
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
@@ -179,13 +179,18 @@ async def _examine_members(
     starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
     starting += [uid for uid in up if (statuses[uid].since or "") > recently]
     self_uid = heads.self_uid
+    rebooting = stops.list_excused()
+    if self_uid in with_agent and self_uid not in _head_uids(voters):
+        started = statuses[self_uid].since
+        if has_just_returned(started, with_agent[self_uid].joined, clock.now()):
+            rebooting.add(self_uid)  # One of two heads gives up its vote for a reboot.
     can_write = database.records.has_quorum
     findings = check_members(
         members,
         with_agent,
         self_uid,
         maintenance=maintenance,
-        rebooting=stops.list_excused(),
+        rebooting=rebooting,
         up=up,
         down=down,
         starting=starting,
@@ -206,6 +211,11 @@ async def _examine_members(
     # One of two heads gives up its vote for a reboot. That does not end the warning about two voters.
     standing = [_ALL_VOTERS] if len(with_agent) == 2 else []
     return DoctorCheckResult(findings, {"members": line}, unknown_subjects=standing)
+
+
+def has_just_returned(started: str | None, joined: str | None, now: datetime) -> bool:
+    """Return whether an agent has started within RETURN_TIME, and not for a join. Times are RFC 3339 UTC."""
+    return (joined or "") < rfc3339(now - timedelta(seconds=RETURN_TIME)) < (started or "")
 
 
 def check_etcd_version(versions: MemberVersions) -> list[Finding]:

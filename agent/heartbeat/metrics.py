@@ -15,7 +15,7 @@ from agent.web.exposition import gauge, histogram
 async def heartbeat_metrics(
     heartbeat: HeartbeatService, heartbeat_connections: Sized, losses: LossHistory, stops: PlannedStops
 ) -> AsyncIterator[Metric]:
-    """Yield the connections for heartbeats, the lost and the stopped heads, and the delay of the timer that sends them."""
+    """Yield the connections for heartbeats, the lost and stopped heads, and the delay of the sending timer."""
     yield gauge(
         "heartbeat_round_trip_seconds",
         "Smoothed TCP round-trip time of the heartbeat connection to another head.",

@@ -128,7 +128,11 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         "Heads": [
             partial(head_metrics, heads, members),
             partial(
-                heartbeat_metrics, heartbeat, UIDS[1:], SimpleNamespace(count_recent=lambda: dict.fromkeys(UIDS, 0))
+                heartbeat_metrics,
+                heartbeat,
+                UIDS[1:],
+                SimpleNamespace(count_recent=lambda: dict.fromkeys(UIDS, 0)),
+                SimpleNamespace(judge_all=lambda: dict.fromkeys(UIDS[1:], False)),
             ),
         ],
         "Services": [partial(service_metrics, supervisor, checker)],

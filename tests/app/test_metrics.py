@@ -182,7 +182,9 @@ def test_every_metric_is_on_the_dashboard() -> None:
 
 
 def test_all_alert_rules_pass_their_tests() -> None:
-    tried = [ROOT / "tests/app" / name for name in ("alerts.test.yml", "alerts-slow.test.yml")]
+    tried = [
+        ROOT / "tests/app" / name for name in ("alerts.test.yml", "alerts-slow.test.yml", "alerts-reboot.test.yml")
+    ]
     promtool("check", "rules", RULES)
     promtool("test", "rules", *tried)
     text = "".join(path.read_text() for path in tried)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 
 import pytest
 
@@ -10,7 +11,7 @@ from agent.app.findings import check_loops
 from agent.base.advice import Message, ctl
 from agent.base.errors import Unavailable
 from agent.base.loops import Loop
-from agent.cluster.findings import DatabaseFacts, check_database, check_members
+from agent.cluster.findings import DatabaseFacts, check_database, check_members, has_just_returned
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.database.findings import check_backups
 from agent.doctor.finding import FindingAction, Level, warning
@@ -216,3 +217,44 @@ def test_without_a_quorum_no_other_finding_recommends_a_write():
     assert head.todo == "run there `systemctl status clusterware-head-agent`"
     assert lost.detail.endswith("no answer from b")
     assert [step.sentence for step in lost.steps if step.sentence.startswith(")")] == []
+
+
+@pytest.mark.parametrize(
+    ("members", "heads"),
+    [
+        ([member("a"), member("b", well=False), member("c")], "abc"),
+        ([member("a"), member("c")], "abc"),
+        ([member("a")], "ab"),
+        ([member("a"), member("b", well=False, voter=False)], "ab"),
+        ([member("a"), EtcdMemberStatus("b", "", is_voter=True, is_unchecked=True), member("c")], "abc"),
+    ],
+)
+def test_the_member_of_a_head_that_reboots_is_no_finding(members: list[EtcdMemberStatus], heads: str) -> None:
+    def levels(rebooting: list[str]) -> set[Level]:
+        return {one.level for one in check_members(members, list(heads), "a", down=["b"], rebooting=rebooting)}
+
+    assert Level.WARNING in levels([])
+    assert levels(["b"]) == {Level.OK}
+
+
+def test_a_reboot_hides_neither_a_crash_nor_a_lost_quorum() -> None:
+    members = [member(uid, well=uid not in "bc") for uid in HEADS]
+    (crash,) = check_members(members, HEADS, "a", up="ade", down="bc", rebooting="b")
+    assert [line.words[-1] for line in crash.advice.commands if "evict" in line.words] == ["c"]
+    (lost,) = check_members(members[:2], HEADS[:2], "a", up="a", down="b", rebooting="b")
+    assert (lost.level, lost.cause) == (Level.FAILED, "no-quorum")
+
+
+def test_a_head_that_waits_for_its_vote_is_no_reason_to_evict_a_rebooting_voter() -> None:
+    members = [member("a"), member("b", well=False), member("c")]
+    findings = check_members(members, HEADS, "a", up="acde", down="b", rebooting="b")
+    assert [one.subject for one in findings if one.todo and "wait for" in one.todo] == ["d", "e"]
+
+
+@pytest.mark.parametrize(
+    ("started", "joined", "expected"),
+    [("11:59:50", "08:00:00", True), ("11:59:20", "08:00:00", False), ("11:59:50", "11:59:48", False)],
+)
+def test_a_head_has_time_to_regain_its_vote_after_a_reboot(started: str, joined: str, *, expected: bool) -> None:
+    now = datetime(2030, 5, 1, 12, tzinfo=UTC)
+    assert has_just_returned(f"2030-05-01T{started}.000Z", f"2030-05-01T{joined}.000Z", now) is expected

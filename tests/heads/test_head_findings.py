@@ -11,6 +11,7 @@ from agent.doctor.finding import Level
 from agent.heads.certificate_findings import check_certificate
 from agent.heads.clock_findings import FAIL_CLOCK_OFFSET, WARN_CLOCK_OFFSET, check_clocks, clock_offset
 from agent.heads.findings import HeadFacts, check_head_states, check_heartbeats, check_versions
+from agent.heartbeat.planned_stops import PlannedStop
 
 ME, A, B, C = "me", "a", "b", "c"
 TIMEOUT = 5.0
@@ -182,3 +183,42 @@ def test_the_firewall_is_not_blamed_for_a_head_that_comes_back(state: str) -> No
     returning = head(A, state, answers=True, may_be_returning=True)
     (finding,) = check_head_states(ME, [head(ME), returning], "majority", FIREWALL)
     assert (finding.level, finding.cause) == ("warning", "head-not-up")
+
+
+STOP = PlannedStop(NOW, NOW + timedelta(minutes=10))
+
+
+@pytest.mark.parametrize(
+    ("state", "cause"), [("down", "head-down"), ("suspect", "head-down"), ("unknown", "head-not-up")]
+)
+def test_a_planned_stop_is_a_warning_with_its_time(state: str, cause: str) -> None:
+    (finding,) = check_head_states(ME, [head(ME), head(A, state, stop=STOP)], "majority", FIREWALL)
+    assert (finding.level, finding.cause) == (Level.WARNING, cause)
+    assert "stopped in order at 2026-11-24T00:00:00" in finding.detail
+    assert "evict" not in str(finding.todo)
+
+
+@pytest.mark.parametrize(
+    "back",
+    [
+        head(A, "down", stop=STOP, answers=True, may_be_returning=True),
+        head(A, "down", is_returning=True),
+        head(A, "suspect", is_returning=True),
+        head(A, heard_by={}, is_returning=True),
+        head(A, request_error="it refused", is_returning=True),
+    ],
+)
+def test_a_head_that_returns_from_a_planned_stop_is_no_finding(back: HeadFacts) -> None:
+    heads = [head(ME), back, head(B)]
+    findings = check_head_states(ME, heads, "majority", FIREWALL) + check_heartbeats(ME, heads, TIMEOUT, 1)
+    assert {finding.level for finding in findings} == {Level.OK}
+
+
+def test_a_planned_stop_hides_no_firewall_after_the_reboot() -> None:
+    (finding,) = check_head_states(ME, [head(ME), head(A, "down", stop=STOP, answers=True)], "majority", FIREWALL)
+    assert (finding.level, finding.cause) == (Level.FAILED, "heartbeats-blocked")
+
+
+def test_a_missing_answer_is_no_evidence_of_load() -> None:
+    (finding,) = check_heartbeats(ME, [head(ME), head(A, request_error="it refused"), head(B)], TIMEOUT, 1)
+    assert "load" not in str(finding.todo)
