@@ -128,9 +128,15 @@ class RequestLogger:
         elif (error.code, status) == ("not-ready", 503) or entry.is_between_agents or self._is_transient(entry, error):
             fields.pop("audit", None)  # Health checks and other agents repeat their requests, and report what lasts.
             log.debug("Request refused", **fields, reason=error.reason)
+        elif _is_routine(entry, error):
+            log.info(
+                "Request failed" if status >= 500 else "Request refused",
+                **fields,
+                code=error.code,
+                reason=Worded(error.message),
+            )
         else:
-            write = log.info if _is_routine(entry, error) else log.warning
-            write(
+            log.warning(
                 "Request failed" if status >= 500 else "Request refused",
                 **fields,
                 code=error.code,

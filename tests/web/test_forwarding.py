@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -168,9 +169,9 @@ async def test_a_head_that_status_cannot_reach_is_left_to_the_findings(heads, pa
 
 async def test_a_cleanup_that_must_wait_is_audited_without_a_warning(heads):
     first, _ = heads
-    async with first.agent.heads.lock.hold("prune images"):
-        with log_lines() as lines:
-            await first.ask("DELETE", "/head/files/unused")
+    with log_lines() as lines:
+        answers = await asyncio.gather(*(first.ask("DELETE", "/head/files/unused") for _ in range(2)))
+    assert sorted(status for status, _ in answers) == [200, 409]
     (line,) = (line for line in lines if line["event"] == "Request refused")
     assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)
 
