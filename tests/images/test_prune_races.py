@@ -19,6 +19,7 @@ from agent.records.record_store import Put
 from tests.support.agents.image_site import ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.maintenance_lock import make_lock
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 __all__ = ["records"]
@@ -249,3 +250,11 @@ async def test_a_frozen_parent_is_not_promised_to_a_later_prune(site: ImageSite)
     await site.objects[Kind.IMAGE].patch("a", {"parent": "parent"})
     assert reasons(await prune(make_pruner(site))) == []
     assert await site.image_names() == ["parent"]
+
+
+async def test_a_prune_that_must_wait_is_audited_without_a_warning(site, records):
+    await records.take_lock()
+    with log_lines() as lines:
+        await site.answer("POST", "/images/prune", {"older_than": 0}, status=409)
+    (line,) = (line for line in lines if line["event"] == "Request refused")
+    assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -165,15 +164,6 @@ async def test_a_head_that_status_cannot_reach_is_left_to_the_findings(heads, pa
     assert [(line["log_level"], line["code"]) for line in lines if line["event"] == "Request failed"] == [
         (level, "unreachable")
     ]
-
-
-async def test_a_cleanup_that_must_wait_is_audited_without_a_warning(heads):
-    first, _ = heads
-    with log_lines() as lines:
-        answers = await asyncio.gather(*(first.ask("DELETE", "/head/files/unused") for _ in range(2)))
-    assert sorted(status for status, _ in answers) == [200, 409]
-    (line,) = (line for line in lines if line["event"] == "Request refused")
-    assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)
 
 
 async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
