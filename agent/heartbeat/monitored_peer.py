@@ -44,7 +44,7 @@ class MonitoredPeer:
     stopped_at: float | None = None
     """When it announced its stop. None once it is heard again."""
     returned_at: float = NEVER
-    """When this head learned that it runs again after an announced stop that had changed its state."""
+    """When this head learned that it runs again after an announced stop or restart."""
     answers_since: float = NEVER
     """When its agent first answered a request after `last_heard`. An earlier time means nothing."""
     consecutive_heartbeats: int = 0
@@ -156,7 +156,7 @@ class MonitoredPeer:
         self.report_heard(stopped_at)
 
     def _note_return(self, heard_at: float) -> None:
-        if self.stopped_at is not None and self.state is not HeadState.UP:
+        if self.stopped_at is not None:
             self.returned_at = heard_at
 
     def _begin_run(self, run_id: str) -> None:

@@ -54,6 +54,8 @@ class PlannedStops:
         is_silent = now - peer.last_heard >= self._live.config.heartbeat.suspect
         if has_crashed or is_silent or now - peer.returned_at >= RETURN_TIME:
             return False
+        if now - peer.returned_at < self._live.config.heartbeat.timeout:  # The others connect to each new run.
+            return True
         return self._find_downtime(uid, self._clock.now()) is not None
 
     def list_excused(self) -> set[str]:

@@ -108,6 +108,16 @@ async def test_a_restart_of_the_agent_uses_none_of_the_time(site: Site) -> None:
     assert site.is_excused
 
 
+async def test_the_others_have_time_to_connect_to_a_restarted_agent(site: Site) -> None:
+    site.stop(restarting=True)
+    await site.wait(1)
+    site.boot()
+    await site.wait(2)
+    assert site.stops.is_returning(PEER)
+    await site.wait(site.live.config.heartbeat.timeout)
+    assert not site.is_excused
+
+
 async def test_a_head_that_is_back_is_excused_briefly(site: Site) -> None:
     await site.reboot()
     assert (site.stops.find(PEER), site.is_excused) == (None, True)

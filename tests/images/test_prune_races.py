@@ -253,8 +253,11 @@ async def test_a_frozen_parent_is_not_promised_to_a_later_prune(site: ImageSite)
 
 
 async def test_a_prune_that_must_wait_is_audited_without_a_warning(site, records):
-    await records.take_lock()
+    def prune_now(status):
+        return site.answer("POST", "/images/prune?nowait=1", {"older_than": 0}, status=status)
+
+    records.race("before commit", Kind.IMAGE, lambda: prune_now(409))
     with log_lines() as lines:
-        await site.answer("POST", "/images/prune", {"older_than": 0}, status=409)
+        await prune_now(200)
     (line,) = (line for line in lines if line["event"] == "Request refused")
     assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)
