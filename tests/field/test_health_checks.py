@@ -146,7 +146,7 @@ def test_an_ignored_finding_no_longer_makes_status_end_with_3(head: Head) -> Non
     status = [head.run("cw-headctl", "status", "--ignore", one, check=False) for one in ids]
     assert [done.returncode for done in status] == [3, 3, 0]
     shown = " ".join(status[-1].stdout.split())
-    assert "Everything is well. Ignored (" in shown
+    assert "Everything is well. ignored " in shown
     assert all(f"[{one}]" in shown for one in ids)
     head.systemctl("restart", UNIT)
     failed(head, "hangs")
