@@ -68,6 +68,8 @@ def write(path: Path, rows: Iterable[ArchivedRecord], revision: int, action: str
             remove_database(draft)
             create_private_file(draft)
             with connect(draft, action) as connection:
+                # Nobody reads a draft after a crash, so one fsync before the rename is enough.
+                connection.execute("PRAGMA synchronous = OFF")
                 connection.execute("PRAGMA auto_vacuum = FULL")
                 migrate(connection)
                 connection.execute("BEGIN IMMEDIATE")
