@@ -110,7 +110,7 @@ def check_dependency(name: str, problem: Text | None, todo: Text | None = None, 
     cause = "unavailable"
     if name == "database" and not has_quorum:
         cause = Cause.NO_QUORUM
-        todo = Message("start the other heads. To see which ones are down: `{}`", ctl("heads"))
+        todo = Message("see whether other heads are down, and start those: `{}`", ctl("heads"))
     return failed(
         name, THIS_HEAD, problem, todo, cause=cause, items=[as_item(problem)] if cause != Cause.NO_QUORUM else []
     )

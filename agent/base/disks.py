@@ -15,6 +15,7 @@ from typing import ParamSpec, TypeVar
 
 from agent.base.advice import Message
 from agent.base.errors import Unavailable
+from agent.base.fsync_meter import FsyncMeter, SlowDisk
 from agent.base.probe import HANG_TIMEOUT, Probe
 from agent.base.threads import Threads
 
@@ -49,12 +50,21 @@ class Disk:
         """A sentence if the last look did not find the pinned directory."""
         self._pinned = directory.stat() if pin and directory else None
         self._threads = Threads(name, 4)
+        self._fsyncs = FsyncMeter()
         self.probe = Probe(self._touch)
 
     @property
     def problem(self) -> Message | None:
         """A sentence if the disk hangs or is gone."""
         return Message("the {} {} does not answer", self.name, self.directory) if self.probe.hangs else self.loss
+
+    def measure_slowness(self) -> SlowDisk | None:
+        """Return a recent slow fsync of the probe, and start the next probe. A disk that hangs is a `problem`."""
+        self.probe.start()
+        seconds = self._fsyncs.measure()
+        if seconds is None or self.directory is None or self.probe.hangs:
+            return None
+        return SlowDisk(self.directory, seconds)
 
     async def run(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call `work` in a thread of this disk, and wait for as long as it takes. It replaces `asyncio.to_thread`."""
@@ -131,7 +141,8 @@ class Disk:
             descriptor = os.open(self.directory, os.O_TMPFILE | os.O_WRONLY, 0o600)  # A frozen disk still reads.
             try:
                 if self._pinned is not None:  # Behind the large files of a store, this is slow on a healthy disk.
-                    os.fsync(descriptor)
+                    with self._fsyncs.timing():
+                        os.fsync(descriptor)
             finally:
                 os.close(descriptor)
 

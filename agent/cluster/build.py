@@ -23,6 +23,7 @@ from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lifecycle.diverged_member import restart_if_diverged
 from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.routes import routes
+from agent.cluster.running_heads import RunningHeads
 from agent.copies.build import Copies
 from agent.database.build import DatabaseMaintenance
 from agent.feature import Core, Feature, Periodic, Runtime
@@ -46,6 +47,7 @@ class Cluster(Feature, frozen=True, kw_only=True):
     membership: MembershipManager
     join_server: JoinServer
     clock_check: ClockCheck
+    running: RunningHeads
     vote: VoteKeeper | None
     """None unless the agents run etcd."""
     interruptions: Interruptions | None
@@ -105,6 +107,7 @@ def build_cluster(
     interruptions = Interruptions(etcd.cluster, database.etcd_unit, registry, heads.lock, clock) if etcd else None
     rotation = CaRotation(runtime.disks, database, registry, client, backups, runtime.restart, vote, interruptions)
     clock_check = ClockCheck(records, heads.peer_clocks.find_wrong_clock)
+    running = RunningHeads(heads.service, core.members, core.peers, runs_etcd=etcd is not None)
     periodic = []
     if certificate.renewer is not None:
         periodic.append(Periodic("CA rotation", ROTATION_INTERVAL, rotation.reconcile, rotation.changed, may_wait=True))
@@ -120,6 +123,7 @@ def build_cluster(
         membership=membership,
         join_server=join_server,
         clock_check=clock_check,
+        running=running,
         vote=vote,
         interruptions=interruptions,
         routes=[
@@ -142,7 +146,7 @@ def build_cluster(
             *peer_routes.routes(etcd, records),
         ],
         checks=cluster_checks(
-            database, heads.service, heads.stops, registry, interruptions, maintenance.state_disk, clock
+            database, heads.service, running, heads.stops, registry, interruptions, maintenance.state_disk, clock
         ),
         metrics=[partial(member_metrics, database.members, lambda: records.has_quorum)],
         tasks=[membership.raise_bugs, partial(clock_check.run, runtime.loops)],

@@ -22,6 +22,7 @@ from agent.cluster.etcd_member.versions import MemberVersions, find_missed_relea
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.cluster.membership_findings import check_pending_change, explain_departed, explain_lost_quorum
+from agent.cluster.running_heads import RunningHeads
 from agent.config.sections import EtcdConfig
 from agent.config.system_files import AGENT_UNIT
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -71,6 +72,7 @@ _HEAD_WAS_REMOVED = Message(
 _LAST_RESORT = Message(
     ". The heads are up, so use `{}` only if their data are lost", ctl("database", "recover", root=True)
 )
+_NO_RECOVERY = ". The heads are up, so the database returns by itself once the cause is gone"
 
 
 class DatabaseFacts(Struct, frozen=True):
@@ -86,11 +88,15 @@ class DatabaseFacts(Struct, frozen=True):
     """Seconds since the copy of etcd's records on this head's disk was written. None if there is no copy."""
     endpoints: tuple[str, ...] = ()
     """The URLs of the site's etcd."""
+    is_majority_running: bool = False
+    """True if there is no quorum although most heads are up, and their etcd is not known to be stopped."""
+    peer_port: int = _DEFAULT_PEER_PORT
 
 
 def cluster_checks(
     database: DatabaseManager,
     heads: HeadService,
+    running: RunningHeads,
     stops: PlannedStops,
     registry: HeadRegistry,
     interruptions: Interruptions | None,
@@ -99,9 +105,10 @@ def cluster_checks(
 ) -> list[DoctorCheck]:
     """Return the doctor's checks of the database and its members."""
     return [
-        DoctorCheck("database", partial(_examine_database, database, registry, state_disk, clock)),
+        DoctorCheck("database", partial(_examine_database, database, running, registry, state_disk, clock)),
         DoctorCheck(
-            _MEMBERS, partial(_examine_members, database, heads, stops, lambda: registry.members, interruptions, clock)
+            _MEMBERS,
+            partial(_examine_members, database, heads, running, stops, lambda: registry.members, interruptions, clock),
         ),
     ]
 
@@ -119,7 +126,7 @@ def merge_findings(registry: HeadRegistry, findings: Sequence[Finding]) -> list[
 
 
 async def _examine_database(
-    database: DatabaseManager, registry: HeadRegistry, state_disk: StateDirectory, clock: Clock
+    database: DatabaseManager, running: RunningHeads, registry: HeadRegistry, state_disk: StateDirectory, clock: Clock
 ) -> DoctorCheckResult:
     records = database.records
     await records.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
@@ -129,8 +136,15 @@ async def _examine_database(
             records_path = database.membership_directory.records_path
             copy_age = await state_disk.file_age(records_path, clock.now())
     uses_site_etcd = records.backend != "sqlite" and database.uses_site_etcd
-    endpoints = database.config.etcd.endpoints
-    facts = DatabaseFacts(records.backend, await records.size(), records.staleness, uses_site_etcd, copy_age, endpoints)
+    size = await records.size()
+    staleness = records.staleness
+    is_running = False
+    if staleness is not None and running.is_majority_up():
+        is_running = running.is_majority_up(without=await running.list_stopped_etcd())
+    etcd = database.config.etcd
+    facts = DatabaseFacts(
+        records.backend, size, staleness, uses_site_etcd, copy_age, etcd.endpoints, is_running, etcd.peer_port
+    )
     findings = [] if registry.problem else check_database(facts) + check_pending_change(registry.state)
     line = DatabaseLine(facts.kind, facts.size, facts.staleness, facts.uses_site_etcd)
     return DoctorCheckResult(findings, {"database": line})
@@ -139,6 +153,7 @@ async def _examine_database(
 async def _examine_members(
     database: DatabaseManager,
     heads: HeadService,
+    running: RunningHeads,
     stops: PlannedStops,
     read_members: Callable[[], ClusterMembers],
     interruptions: Interruptions | None,
@@ -185,6 +200,8 @@ async def _examine_members(
         if has_just_returned(started, with_agent[self_uid].joined, clock.now()):
             rebooting.add(self_uid)  # One of two heads gives up its vote for a reboot.
     can_write = database.records.has_quorum
+    stopped = () if can_write else await running.list_stopped_etcd()
+    answering = await running.list_answering(uid for uid in up if uid in _list_unchecked(members))
     findings = check_members(
         members,
         with_agent,
@@ -194,6 +211,8 @@ async def _examine_members(
         up=up,
         down=down,
         starting=starting,
+        stopped=stopped,
+        answering=answering,
         can_write=can_write,
         peer_port=database.config.etcd.peer_port,
     )
@@ -247,7 +266,10 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         first: Text = "start the other voters"
         if facts.uses_site_etcd:
             first = Message("check the members of the site's etcd, and the way to them: {}", ", ".join(facts.endpoints))
-        return [failed("database", name, detail, Message("{}; {}", first, _RECOVER), cause=Cause.NO_QUORUM)]
+        todo = Message("{}; {}", first, _RECOVER)
+        if facts.is_majority_running:
+            todo = Message.of(_advise_running_heads(facts.peer_port), _NO_RECOVERY)
+        return [failed("database", name, detail, todo, cause=Cause.NO_QUORUM)]
     found = [ok("database", name, f"it can be read and written; {format_bytes(facts.size)}")]
     if facts.kind != "etcd":
         return found
@@ -273,6 +295,8 @@ def check_members(
     up: Collection[str] = (),
     down: Collection[str] = (),
     starting: Collection[str] = (),
+    stopped: Collection[str] = (),
+    answering: Collection[str] = (),
     can_write: bool = False,
     peer_port: int = _DEFAULT_PEER_PORT,
 ) -> list[Finding]:
@@ -282,10 +306,11 @@ def check_members(
     The heads in `starting` have joined or come up within MAX_START_TIME. `can_write`: the database has its quorum,
     which may include members that do not answer here. The heads in `rebooting` are away after a planned stop, or have
     just returned. The check of the heads reports them, so here they count only towards a lost quorum.
+    The heads in `stopped` are up, but their etcd does not run. The agents in `answering` have just answered a request.
     """
     excused = dict.fromkeys(rebooting, "after a planned stop") | dict.fromkeys(maintenance, "in maintenance")
     voters = [member for member in members if member.is_voter]
-    unchecked = [member.head_uid for member in voters if member.is_unchecked]
+    unchecked = _list_unchecked(members)
     unhealthy = [member.head_uid for member in voters if not member.healthy and not member.is_unchecked]
     quorum = len(voters) // 2 + 1
     lagging = [member.head_uid for member in voters if member.lags]
@@ -308,10 +333,11 @@ def check_members(
             items=finding.items,
         )
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
-        finding = reword(finding, todo=Message.of(_advise_running_heads(peer_port), "" if has_quorum else _LAST_RESORT))
+        outlook = _LAST_RESORT if absent or any(uid in stopped for uid in unhealthy) else _NO_RECOVERY
+        finding = reword(finding, todo=Message.of(_advise_running_heads(peer_port), "" if has_quorum else outlook))
     if finding.cause == Cause.NO_QUORUM:
-        answering = {head_name(member.head_uid, self_uid) for member in voters if member.has_no_leader}
-        finding = replace(finding, items=tuple(name for name in finding.items if name not in answering))
+        leaderless = {head_name(member.head_uid, self_uid) for member in voters if member.has_no_leader}
+        finding = replace(finding, items=tuple(name for name in finding.items if name not in leaderless))
     advise = partial(
         _advise_head_without_vote,
         down=down,
@@ -339,7 +365,7 @@ def check_members(
         if others <= excused.keys():
             state = "in maintenance" if others <= set(maintenance) else "away as planned"
             finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; the other heads are {state}")
-    found = [_describe_unchecked(uid, excused.get(uid)) for uid in unchecked]
+    found = [_describe_unchecked(uid, excused.get(uid), has_agent_answered=uid in answering) for uid in unchecked]
     if not unchecked or finding.level is not Level.OK:  # Otherwise it is not known how many may fail.
         found.insert(0, finding)
     needs_voter = len(voters) < wanted_voters(len(heads))
@@ -360,14 +386,26 @@ def check_members(
     return found
 
 
-def _describe_unchecked(uid: str, excuse: str | None) -> Finding:
-    detail = "its etcd is connected, but cannot be checked through its agent"
+def _list_unchecked(members: Iterable[EtcdMemberStatus]) -> list[str]:
+    return [member.head_uid for member in members if member.is_voter and member.is_unchecked]
+
+
+def _describe_unchecked(uid: str, excuse: str | None, *, has_agent_answered: bool) -> Finding:
+    if has_agent_answered:
+        detail = "its agent answers, but its etcd does not"
+        todo = Message(
+            "run there `{}`, which also names a slow disk, and `{}`",
+            ctl("doctor", on=uid),
+            replace(_ETCD_JOURNAL, on=uid),
+        )
+    else:
+        detail = "its etcd is connected, but cannot be checked through its agent"
+        todo = Message(
+            "run there `{}`. If the agent runs, check the firewalls between the heads",
+            command("systemctl", "status", AGENT_UNIT, on=uid),
+        )
     if excuse:
         return ok(_MEMBERS, uid, f"{detail}; {excuse}")
-    todo = Message(
-        "run there `{}`. If the agent runs, check the firewalls between the heads",
-        command("systemctl", "status", AGENT_UNIT, on=uid),
-    )
     return warning(_MEMBERS, uid, detail, todo, cause="member-unreachable", items=[uid])
 
 

@@ -29,6 +29,7 @@ def build_doctor(
     live: LiveConfig,
     clock: Clock,
     starvation: StarvationMeter,
+    is_majority_up: Callable[[], bool],
 ) -> Doctor:
     """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
     ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
@@ -45,4 +46,6 @@ def build_doctor(
         former_id=former_id,
         finding_log=finding_log,
         measure_starvation=starvation.measure,
+        # Without enough heads, or without an etcd on this disk, a slow disk is not why the database fails.
+        measure_slow_disk=lambda: disks.state.measure_slowness() if is_majority_up() else None,
     )

@@ -16,10 +16,12 @@ from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
+from agent.base.fsync_meter import SlowDisk
 from agent.base.jobs import JobFailed
 from agent.base.loops import Loops, Pause
 from agent.base.starvation import Starvation
 from agent.doctor.disk_findings import silent_disk
+from agent.doctor.etcd_timeouts import list_etcd_timeouts, report_slow_disk
 from agent.doctor.finding import (
     THIS_HEAD,
     Finding,
@@ -34,7 +36,7 @@ from agent.doctor.finding import (
 from agent.doctor.finding_log import CONFIRMATION_TIME, CheckRun, FindingLog
 from agent.doctor.ignored import FormerId, IgnoredFinding, IgnoredFindings, add_ignored, compute_id
 from agent.doctor.job_findings import JOBS_CHECK, check_jobs
-from agent.doctor.timeouts import LOAD_CHECK, is_timeout, report_starvation, withhold_advice
+from agent.doctor.timeouts import is_timeout, report_starvation, withhold_advice
 from agent.doctor.wire import Report, ReportFields
 from agent.log.setup import run_outside_request
 
@@ -102,6 +104,7 @@ class Doctor:
         former_id: FormerId | None = None,
         finding_log: FindingLog | None = None,
         measure_starvation: Callable[[], Starvation | None] = lambda: None,
+        measure_slow_disk: Callable[[], SlowDisk | None] = lambda: None,
     ) -> None:
         self._disks = disks
         self._loops = loops
@@ -114,6 +117,7 @@ class Doctor:
         self._former_id = former_id
         self._finding_log = finding_log
         self._measure_starvation = measure_starvation
+        self._measure_slow_disk = measure_slow_disk
         self._problems: list[tuple[str, Finding]] = []
         """The findings of the last run that have an ID, with all items, each after the name of its check."""
         self._lock = asyncio.Lock()
@@ -189,11 +193,16 @@ class Doctor:
     def note_timeout(self) -> Starvation | None:
         """Return the starvation that may explain a timeout. The first call that finds one logs the finding."""
         starvation = self._measure_starvation()
-        if starvation is not None and self._finding_log is not None:
-            finding = _with_id(report_starvation(starvation))
-            finding = replace(finding, ignored=self._ignored.covers(finding))
-            run_outside_request(self._finding_log.raise_now, finding)
+        if starvation is not None:
+            self._raise_now(report_starvation(starvation))
         return starvation
+
+    def note_etcd_timeout(self) -> SlowDisk | None:
+        """Like `note_timeout`, for a slow disk under this head's etcd."""
+        disk = self._measure_slow_disk()
+        if disk is not None:
+            self._raise_now(report_slow_disk(disk))
+        return disk
 
     async def watch(self) -> None:
         """Run the checks once a minute, for the journal and the metrics. Runs until cancelled."""
@@ -206,6 +215,11 @@ class Doctor:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._wake.wait(), FIRST_RUN_DELAY)
         await self._loops.run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake)
+
+    def _raise_now(self, finding: Finding) -> None:
+        if self._finding_log is not None:
+            finding = _with_id(finding)
+            run_outside_request(self._finding_log.raise_now, replace(finding, ignored=self._ignored.covers(finding)))
 
     async def _recheck(self) -> Pause:
         await self.examine(local=True)
@@ -225,6 +239,7 @@ class Doctor:
 
     async def _run_checks(self) -> Report:
         started = self._clock.monotonic()
+        self._measure_slow_disk()  # This starts a probe, which has a result by the time that a check times out.
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._run_as_job(check, name)) for name, check in _name_apart(self._checks)]
         found: list[Finding] = []
@@ -251,15 +266,14 @@ class Doctor:
                 incomplete.add(name)
             unknown.update((name, subject) for subject in result.unknown_subjects)
         timeouts: set[str] = set()
-        if starvation := self._measure_starvation():
-            incomplete.add(LOAD_CHECK)  # One run without a timeout does not end the finding in the journal.
-            timeouts.update(compute_id(one) for one in found if is_timeout(one))
-            timeouts.update(compute_id(one) for _, result in results for one in result.timeouts)
-            if late := [one for one in self._merge(found) if one.id in timeouts and not self._ignored.covers(one)]:
-                self.note_timeout()
-                starved = _with_id(replace(report_starvation(starvation), level=worst_level(late)))
-                found.insert(0, starved)
-                problems.append((LOAD_CHECK, starved))
+        for cause, explained in self._explain_timeouts(found, [result for _, result in results]):
+            incomplete.add(cause.check)  # One run without a timeout does not end the finding in the journal.
+            ids = set(map(compute_id, explained))
+            timeouts |= ids
+            if late := [one for one in self._merge(found) if one.id in ids and not self._ignored.covers(one)]:
+                self._raise_now(cause)
+                found.insert(0, _with_id(replace(cause, level=worst_level(late))))
+                problems.append((cause.check, found[0]))
         self._problems = problems
         await self._ignored.update(found, incomplete, unknown, self._former_id)
         is_covered = self._ignored.covers
@@ -282,6 +296,18 @@ class Doctor:
             findings=tuple(map(_shorten, findings)),
             **fields,
         )
+
+    def _explain_timeouts(
+        self, found: Sequence[Finding], results: Sequence[DoctorCheckResult]
+    ) -> list[tuple[Finding, list[Finding]]]:
+        """Return the finding about each present cause of timeouts, with the findings that it may explain."""
+        causes = []
+        if disk := self._measure_slow_disk():
+            causes.append((report_slow_disk(disk), list_etcd_timeouts(found)))
+        if starvation := self._measure_starvation():
+            declared = [one for result in results for one in result.timeouts]
+            causes.append((report_starvation(starvation), [*filter(is_timeout, found), *declared]))
+        return causes
 
     async def _run_as_job(self, check: DoctorCheck, name: str) -> DoctorCheckResult:
         run = partial(_run_check, self._disks, check, self._check_timeout)

@@ -49,6 +49,11 @@ class Cause(StrEnum):
     INVALID_CONFIGURATION = "configuration-invalid"
     NOT_APPLIED = "configuration-not-applied"
     STARVED = "agent-starved"
+    SLOW_DISK = "disk-slow"
+
+
+CAUSES_OF_TIMEOUTS = (Cause.STARVED, Cause.SLOW_DISK)
+"""Their findings come first, and have the advice for the timeouts that they explain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +76,7 @@ class Finding:
     subject: str
     detail: str
     todo: str | None = None
-    """The next steps as plain text. None if the level is `ok`. Empty for a timeout while the agent is starved."""
+    """The next steps as plain text. None if the level is `ok`. Empty for a timeout that another finding explains."""
     id: str | None = None
     """Identifies the problem (`agent.doctor.ignored`). None if the level is `ok`."""
     ignored: bool = False
@@ -188,8 +193,10 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def sort_for_reading(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort like `sort_findings`, but begin with a starved agent, which puts the other findings in doubt."""
-    return sorted(sort_findings(findings), key=lambda finding: finding.ignored or finding.cause != Cause.STARVED)
+    """Sort like `sort_findings`, but begin with a cause of timeouts, which puts the other findings in doubt."""
+    return sorted(
+        sort_findings(findings), key=lambda finding: finding.ignored or finding.cause not in CAUSES_OF_TIMEOUTS
+    )
 
 
 def redact_paths(findings: Sequence[Finding]) -> list[Finding]:

@@ -14,7 +14,7 @@ from msgspec import Struct
 from agent.base.advice import Message, Part, Worded
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
-from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level
+from agent.doctor.finding import CAUSES_OF_TIMEOUTS, THIS_HEAD, Finding, Level
 from agent.doctor.first_step import cut_after_first_step
 from agent.log.head_names import HEAD_NAMES
 
@@ -123,7 +123,7 @@ class FindingLog:
         self._log_ends(run, is_settled=now - self._first_run >= _SETTLING_TIME)
         by_id: dict[str, list[Finding]] = {}
         for finding in run.reported:
-            if finding.id is not None and finding.cause != Cause.STARVED:  # That one comes through `raise_now`.
+            if finding.id is not None and finding.cause not in CAUSES_OF_TIMEOUTS:  # Those come through `raise_now`.
                 by_id.setdefault(finding.id, []).append(finding)
         # A run without a result neither confirms a finding nor ends its wait.
         self._unconfirmed = {

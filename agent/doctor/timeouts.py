@@ -12,8 +12,8 @@ from agent.base.starvation import Starvation
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, reword, warning
 
 LOAD_CHECK = "load"
-_QUORUM_CODES = (Cause.NO_QUORUM, "two-heads")
-_CODES = (*_QUORUM_CODES, TimedOut.default_code, "systemd-away")
+QUORUM_CODES = (Cause.NO_QUORUM, "two-heads")
+_CODES = (*QUORUM_CODES, TimedOut.default_code, "systemd-away")
 """The errors that mean that an answer has not come in time."""
 _CAUSES = (
     *_CODES,
@@ -67,7 +67,7 @@ def is_timeout(finding: Finding) -> bool:
 
 def withhold_advice(finding: Finding) -> Finding:
     """Return a finding that says only what was observed."""
-    observed = reword(finding, detail=_keep_observation(finding.description, finding.cause))
+    observed = reword(finding, detail=keep_observation(finding.description, finding.cause))
     return replace(observed, todo="", steps=(), command=None, action=None)
 
 
@@ -76,7 +76,7 @@ def explain_error(note_timeout: Callable[[], Starvation | None], uid: str, error
     has_timed_out = error.code in _CODES or isinstance(error.__cause__, TimeoutError) or _has_guess(error.message)
     if not has_timed_out or (starvation := note_timeout()) is None:
         return error
-    observed = _keep_observation(error.message, error.code)
+    observed = keep_observation(error.message, error.code)
     message = Message("{}. The agent of {} is {}", observed, head(uid, "head "), starvation.describe())
     if not message.commands:
         message = Message("{}. For the next steps: {}", message, ctl("status"))
@@ -91,16 +91,17 @@ def explain_log_line(note_timeout: Callable[[], Starvation | None], line: Mutabl
     if line["level"] in ("warning", "error") and has_timed_out and note_timeout():
         line.pop("todo", None)
         if isinstance(reason, Worded):
-            line["reason"] = Worded(_keep_observation(reason.message, line.get("code")))
+            line["reason"] = Worded(keep_observation(reason.message, line.get("code")))
 
 
 def _has_guess(message: Message) -> bool:
     return CONNECT_TIMEOUT_GUESS in message.parts
 
 
-def _keep_observation(message: Message, code: str | None) -> Message:
+def keep_observation(message: Message, code: str | None) -> Message:
+    """Return the text of an error without its guesses, and without the advice to give up on other heads."""
     # The errors with these commands are refusals before any change. Others may say that a write has happened.
-    if code in _QUORUM_CODES and any(line.words[:3] in _GIVING_UP for line in message.commands):
+    if code in QUORUM_CODES and any(line.words[:3] in _GIVING_UP for line in message.commands):
         return Message("no quorum of the database has answered in time")
     if _has_guess(message):
         return Message.of(*message.parts[: message.parts.index(CONNECT_TIMEOUT_GUESS)])

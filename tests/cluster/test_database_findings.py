@@ -124,6 +124,27 @@ def test_a_recovery_is_the_last_resort_if_enough_heads_are_up() -> None:
         assert advice in str(finding.todo)
 
 
+@pytest.mark.parametrize("stopped", ["", "bc"])
+def test_with_all_heads_up_a_recovery_is_offered_only_if_their_etcd_does_not_run(stopped: str) -> None:
+    members = [member(head, well=False) for head in HEADS[:3]]
+    database = check_database(DatabaseFacts("etcd", 0, 20.0, is_majority_running=not stopped))
+    voters = check_members(members, HEADS[:3], "a", up="abc", stopped=stopped)
+    for (finding,) in (database, voters, merge_quorum_findings([*database, *voters])):
+        assert ("database recover" in str(finding.todo)) == bool(stopped)
+    assert ("start the" in str(database[0].todo)) == bool(stopped)
+
+
+def test_a_silent_etcd_behind_an_agent_that_answers_is_blamed_itself() -> None:
+    unchecked = EtcdMemberStatus("c", "https://c:52392", healthy=False, is_unchecked=True)
+    found = [member("a"), member("b"), unchecked]
+    (finding,) = check_members(found, HEADS[:3], "a", up="abc", answering="c", can_write=True)
+    assert (finding.cause, finding.detail) == ("member-unreachable", "its agent answers, but its etcd does not")
+    assert [(line.words[-1], line.on) for line in finding.advice.commands] == [
+        ("doctor", "c"),
+        ("clusterware-head-agent-etcd", "c"),
+    ]
+
+
 def test_members_that_only_this_head_cannot_reach_do_not_stop_changes() -> None:
     members = [member("a", well=False), member("b", well=False), member("c")]
     (finding,) = check_members(members, HEADS[:3], "a", can_write=True)

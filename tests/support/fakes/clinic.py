@@ -20,6 +20,7 @@ class Clinic:
         self.clock = clock or StillClock()
         self.planned = set()
         self.starvation = None
+        self.slow_disk = None
         self.log = FindingLog(file or MemoryState(), self.planned.__contains__)
         about = {"uid": "u", "description": "", "version": "1"}
         checks = [DoctorCheck("a", self._look)]
@@ -36,6 +37,7 @@ class Clinic:
             None,
             self.log,
             lambda: self.starvation,
+            lambda: self.slow_disk,
         )
 
     async def _look(self):
