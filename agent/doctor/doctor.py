@@ -21,7 +21,7 @@ from agent.base.jobs import JobFailed
 from agent.base.loops import Loops, Pause
 from agent.base.starvation import Starvation
 from agent.doctor.disk_findings import silent_disk
-from agent.doctor.etcd_timeouts import list_etcd_timeouts, report_slow_disk
+from agent.doctor.etcd_timeouts import is_about_own_member, list_etcd_timeouts, report_slow_disk
 from agent.doctor.finding import (
     THIS_HEAD,
     Finding,
@@ -269,7 +269,7 @@ class Doctor:
         for cause, explained in self._explain_timeouts(found, [result for _, result in results]):
             incomplete.add(cause.check)  # One run without a timeout does not end the finding in the journal.
             ids = set(map(compute_id, explained))
-            timeouts |= ids
+            timeouts.update(compute_id(one) for one in explained if not is_about_own_member(one))
             if late := [one for one in self._merge(found) if one.id in ids and not self._ignored.covers(one)]:
                 self._raise_now(cause)
                 found.insert(0, _with_id(replace(cause, level=worst_level(late))))

@@ -47,7 +47,14 @@ def list_etcd_timeouts(findings: Sequence[Finding]) -> list[Finding]:
     ]
 
 
+def is_about_own_member(finding: Finding) -> bool:
+    """Return whether this head's etcd is unusable. That can have any cause, so the finding keeps its advice."""
+    return (finding.check, finding.cause) == ("database member", "unavailable")
+
+
 def _is_late(finding: Finding) -> bool:
+    if is_about_own_member(finding):
+        return True
     if finding.check in _ETCD_CHECKS and finding.cause == TimedOut.default_code:
         return True
     if finding.cause == "not-known":  # A check has timed out during the probe.

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.app.findings import check_dependency
 from agent.base.advice import Worded
 from agent.base.errors import Unavailable
 from agent.base.fsync_meter import SlowDisk
@@ -38,6 +39,12 @@ async def test_the_disk_comes_first_and_has_the_only_advice(clinic: Clinic) -> N
     disk, lost = await examine(clinic, NO_QUORUM)
     assert (disk.cause, disk.level, lost.cause, lost.todo) == ("disk-slow", Level.FAILED, "no-quorum", "")
     assert "an fsync in /var/lib/state took 2.0 s" in disk.detail
+
+
+async def test_a_silent_etcd_of_this_head_follows_the_disk_and_keeps_its_advice(clinic: Clinic) -> None:
+    silent = check_dependency("database member", "it does not answer")
+    disk, member = await examine(clinic, [silent])
+    assert (disk.cause, member.todo) == ("disk-slow", silent.todo)
 
 
 async def test_a_slow_disk_explains_neither_a_silent_agent_nor_a_head_that_is_down(clinic: Clinic) -> None:
