@@ -10,6 +10,7 @@ from typing import NamedTuple
 from agent.config.sections import HeartbeatConfig
 from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
 from agent.peers.head_status import HeadState
+from agent.peers.membership_state import MAX_QUORUM_LAG
 
 HEARTBEATS_TO_BE_UP = 3
 """A suspect or down head is up again after this many heartbeats in a row."""
@@ -75,7 +76,9 @@ def _next_state_if_silent(
     if peer.state is HeadState.DOWN:
         return HeadState.DOWN
     silent_since = peer.watched_since if peer.last_heard == NEVER else peer.last_heard
-    timeout = 2 * timeouts.timeout if observer.many_silent else timeouts.timeout
+    timeout = timeouts.timeout
+    if observer.many_silent:  # This head may be cut off, and must have the time to notice that it has no quorum.
+        timeout = max(2 * timeout, MAX_QUORUM_LAG + 2 * timeouts.interval)
     if now - max(silent_since, observer.observing_since) >= timeout:
         return HeadState.DOWN
     return HeadState.UNKNOWN if peer.state is HeadState.UNKNOWN else HeadState.SUSPECT

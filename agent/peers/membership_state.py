@@ -11,7 +11,7 @@ from enum import Enum, StrEnum, auto
 
 from msgspec import Struct
 
-MAX_QUORUM_LAG = 5.0
+MAX_QUORUM_LAG = 6.0
 """Seconds. The records of a head that claims a quorum are at most this old (see `QuorumCheck.age`)."""
 
 

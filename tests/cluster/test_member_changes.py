@@ -50,6 +50,7 @@ class FakeEtcd:
         self.new_leaders: list[int] = []
         self.changes: list[tuple[str, object]] = []
         self.timeouts = 0
+        self.own_delay = 0.0
         self.own_url: str | None = None
         self.version = ""
         self.refusal: Unavailable | None = None
@@ -64,11 +65,11 @@ class FakeEtcd:
     def member_url(self, member: ListedMember) -> str:
         return member.name
 
-    async def status(self, url: str, *_: object) -> StatusResponse:
+    async def status(self, url: str, seconds: float = 1.0) -> StatusResponse:
         self.asked_for_status.append(url)
         if url == self.own_url and self.timeouts:
             self.timeouts -= 1
-        elif url == self.own_url:
+        elif url == self.own_url and self.own_delay < seconds:
             return StatusResponse(leader=MEMBERS[PEER].id)
         if url not in HEADS.keys() - self.silent:
             raise Unavailable("the member does not answer")
@@ -251,6 +252,13 @@ async def test_a_member_that_answers_after_a_pause_stays(member: Member, pause: 
     member.etcd.own_url = OWN_URL
     member.etcd.timeouts = int(pause == "during the request")
     await member.reconcile()
+    assert not member.is_retired
+
+
+async def test_a_member_that_answers_slowly_stays(member: Member) -> None:
+    member.etcd.own_url = OWN_URL
+    member.etcd.own_delay = 6.0
+    await watch(member, 3 * REPLACE_AFTER)
     assert not member.is_retired
 
 

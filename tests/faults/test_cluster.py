@@ -17,6 +17,7 @@ from tests.faults.clusters import enter_network, form_cluster, start_head
 from tests.faults.heads import Head, Site, slowed
 from tests.support.etcd.members import Etcd, etcd
 from tests.support.etcd.unit import EtcdProcess
+from tests.support.machine.slow_syncs import slow_syncs
 
 pytestmark = [pytest.mark.bus, pytest.mark.root, pytest.mark.release]
 
@@ -66,6 +67,24 @@ async def test_the_etcd_of_the_site_is_slow_hangs_and_is_gone(site: Site) -> Non
         repair()
         await is_well(head)
         await soon(head.writes_records)()
+
+
+async def test_the_leader_of_etcd_has_a_slow_disk(site: Site) -> None:
+    enter_network(site)
+    syncs = site.stack.enter_context(slow_syncs())
+    database = syncs.start(partial(site.stack.enter_context, etcd(3)))
+    client = database.client()
+    site.stack.push_async_callback(client.close)
+    leader = await database.leader(client)
+    head, _ = await start_head(site, 1, f"[etcd]\nendpoints = {leader.url}\n")
+    await form_cluster(head)
+    await is_well(head)
+
+    syncs.delays[leader.directory / leader.name] = 0.8
+    for number in range(4):
+        uid = await head.daemon.data("POST", "/images", {"name": f"slow{number}"})
+        await head.daemon.data("GET", f"/image/{uid}")
+    assert syncs.delayed >= 4
 
 
 async def test_etcd_is_full(site: Site) -> None:

@@ -8,10 +8,12 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
+from agent.config.sections import HeartbeatConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.heartbeat.verdicts import DownRecord, SharedFailureDetector, is_disproved
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
+from agent.records.etcd.quorum_check import ELECTION_TIME, FORWARDED_INTERVAL
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Delete, Put
 from tests.support.fakes.clock import StillClock
@@ -198,6 +200,28 @@ async def test_without_a_quorum_each_head_reports_its_own_observation(three: Sha
     three.verdicts[PEER].changed.set()
     await three.settle()
     assert (three.look().source, three.states(OTHER)) == ("agreed", {ME: DOWN, PEER: DOWN})
+
+
+@pytest.mark.parametrize(
+    "timeouts", [HeartbeatConfig(), HeartbeatConfig(0.25, 0.75, 1.0), HeartbeatConfig(0.5, 1.5, 2.0)]
+)
+def test_a_head_that_is_cut_off_calls_nobody_down(timeouts: HeartbeatConfig) -> None:
+    clock = StillClock()
+    cluster = members({PEER: head(), OTHER: head()})
+    live = LiveConfig(Config(heartbeat=timeouts))
+    cut_at = clock.monotonic() + 5
+    quorum_ends = cut_at + FORWARDED_INTERVAL + ELECTION_TIME
+    own = FailureDetector(lambda: cluster, ME, live, clock, can_write=lambda: clock.monotonic() <= quorum_ends)
+    others = [FailureDetector(lambda: cluster, uid, live, clock) for uid in (PEER, OTHER)]
+    states: list[HeadState] = []
+    own.on_change(lambda peer, _before: states.append(peer.state))
+    while clock.monotonic() < cut_at + 30:
+        clock.move(timeouts.interval)
+        own.tick()
+        if clock.monotonic() < cut_at:
+            for other in others:
+                own.receive(other.next_heartbeat(), clock.monotonic())
+    assert states == [UP, UP, SUSPECT, SUSPECT, UNKNOWN, UNKNOWN]
 
 
 async def test_the_survivor_of_two_heads_reports_the_other_as_down() -> None:

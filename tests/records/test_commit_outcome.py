@@ -45,13 +45,16 @@ class ScriptedEtcd:
         self._executes_first = executes_first
         self._commit_key = KeyValue(value=b"an earlier commit", mod_revision=1)
 
-    async def call_member(self, _url: str, _path: str, txn: dict[str, Any], _type: object) -> TxnResponse:
+    async def call_member(self, _url: str, _path: str, txn: dict[str, Any], _type: object, **_: float) -> TxnResponse:
         if self._executes_first:
             self._executes_first = False
             self._commit_key = KeyValue(**txn["success"][-1]["request_put"], mod_revision=REVISION)
         if error := self._answers.pop(0):
             raise error
-        return TxnResponse(ResponseHeader(revision=REVISION + 1), responses=(ResponseOp(await self.range()),))
+        return TxnResponse(
+            ResponseHeader(revision=REVISION + 1),
+            responses=(ResponseOp(), ResponseOp(await self.range()), ResponseOp()),
+        )
 
     async def range(self, *_: object) -> RangeResponse:
         if not self.can_read:

@@ -9,6 +9,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
+from agent.records.etcd.client import ATTEMPT_TIMEOUT
 from agent.records.etcd.quorum_check import ELECTION_TIME, INTERVAL
 from agent.records.etcd.store import EtcdStore
 from agent.records.maintenance_lock import MaintenanceLock
@@ -180,6 +181,43 @@ async def test_reads_are_stale_if_the_watch_misses_a_commit(store: EtcdStore, re
     assert not store.has_quorum
     relay.mute = False
     await wait_for(lambda: store.has_quorum)
+
+
+async def test_a_record_that_the_watch_has_missed_is_not_reported_as_absent(store: EtcdStore, relay: Relay) -> None:
+    relay.mute = True
+    await store.commit(Put(Kind.IMAGE, A, {}, "x"))
+    reads = (store.get(Kind.IMAGE, A), store.get_by_name(Kind.IMAGE, "x"), store.list_records(Kind.IMAGE))
+    for read in (*reads, store.list_references()):
+        with pytest.raises(Unavailable, match="not yet received"):
+            await read
+    assert await store.list_records(Kind.REPO) == []
+    relay.mute = False
+    await wait_for(lambda: store.has_quorum)
+    assert await store.get(Kind.IMAGE, A) is not None
+
+
+async def test_commit_succeeds_if_each_attempt_is_slow(store: EtcdStore, relay: Relay) -> None:
+    relay.delay = 1.3 * ATTEMPT_TIMEOUT
+    await store.commit(Put(Kind.IMAGE, A, {}, expect=ABSENT))
+    assert await store.get(Kind.IMAGE, A) is not None
+
+
+async def test_a_late_repetition_does_not_make_the_next_commit_fail(store: EtcdStore, relay: Relay) -> None:
+    relay.hold = 1
+    first = await store.commit(Put(Kind.IMAGE, A, {}))
+    relay.release.set()
+    await relay.late[0]
+    assert await store.commit(Put(Kind.IMAGE, B, {})) == first + 1
+
+
+async def test_a_head_that_is_cut_off_removes_nothing_while_its_last_check_is_valid(
+    store: EtcdStore, relay: Relay
+) -> None:
+    lock = await MaintenanceLock(store, A, SystemClock(), lambda _uid: True).acquire("remove unused files")
+    relay.denying = True
+    assert store.has_quorum
+    with pytest.raises(Unavailable, match="cannot reach a quorum"):
+        await lock.renew()
 
 
 async def test_commits_prove_the_quorum_while_its_checks_get_no_response(store: EtcdStore, relay: Relay) -> None:

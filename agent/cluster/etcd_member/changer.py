@@ -22,7 +22,7 @@ from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import EtcdMemberChange, MemberAction, next_deputy_change, next_member_change
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
-from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.client import ATTEMPT_TIMEOUT, EtcdClient
 from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse
@@ -120,10 +120,10 @@ class MemberChanger:
                 return await self._client.list_connected_peers(url, _METRICS_TIMEOUT)
         return set()
 
-    async def status(self, url: str | None) -> StatusResponse | None:
+    async def status(self, url: str | None, seconds: float = ATTEMPT_TIMEOUT) -> StatusResponse | None:
         """Return the state of the member at `url`. None if it does not answer."""
         with contextlib.suppress(AgentError):
-            return await self._client.status(url) if url else None
+            return await self._client.status(url, seconds) if url else None
         return None
 
     @contextlib.asynccontextmanager

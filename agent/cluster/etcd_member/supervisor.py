@@ -58,6 +58,8 @@ REST_INTERVAL = 15.0
 """Seconds between two passes while a cluster with a surplus head has all its voters, and nothing changes."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
+LAST_STATUS_TIMEOUT = 10.0
+"""Seconds for the last request before that. etcd answers none while it syncs its database, which takes two fsyncs."""
 REFUSED_START_INTERVAL = 60.0
 """Seconds between two starts that the unit refuses. Each leaves lines in the journal."""
 VERSION_INTERVAL = 60.0
@@ -286,8 +288,8 @@ class MemberSupervisor:
         is_silent = False
         if self._silence is not None and status is None:
             if self._silence.observe(self._clock.monotonic()) > REPLACE_AFTER:
-                # The request may have timed out because this agent was paused.
-                status = await self.cluster.status(self._client_url) if own is not None else None
+                # The request may have timed out because this agent was paused, or because the disk is slow.
+                status = await self.cluster.status(self._client_url, LAST_STATUS_TIMEOUT) if own is not None else None
                 is_silent = status is None
             elif self._store.has_quorum:
                 is_silent = await self._checks.is_ahead(self._local_member(), listed)

@@ -101,6 +101,7 @@ class CacheWatcher:
         """
         if self.watched_url is not None and monotonic() - self._last_data_at >= seconds * self._backoff:
             self._backoff = min(2 * self._backoff, _MAX_BACKOFF)
+            self._client.endpoints.mark_failed(self.watched_url)
             self.switch_member()
 
     def reload(self) -> None:

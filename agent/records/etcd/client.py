@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from io import BytesIO
 from typing import Any, TypeVar
 
@@ -17,6 +18,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.json_codec import JSON_ERRORS
 from agent.config.system_files import ETCD_UNIT
+from agent.records.etcd.attempts import Attempts
 from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import NoQuorum, RequestDenied, RetryElsewhere, error_from_response
 from agent.records.etcd.messages import (
@@ -38,11 +40,13 @@ from agent.records.etcd.tls import TlsOptions, TlsProvider
 from agent.tls.client_errors import CLIENT_ERRORS, Failure, classify_error, describe_error
 
 ATTEMPT_TIMEOUT = 1.0
-"""Seconds that one member has to answer a small request. Then the client asks another member."""
+"""Seconds that one member has to answer a small request. Then the client asks another member too."""
 MIN_BYTES_PER_SECOND = 2**20
 """A member has one more second for each of these bytes of a request."""
 CALL_TIMEOUT = 5.0
 """Seconds in which some member must answer. The election of a leader takes 2 to 3 seconds."""
+COMMIT_TIMEOUT = 7.0
+"""Seconds in which some member must answer a write. etcd allows itself 5 s and two election timeouts."""
 RETRY_DELAY = 0.1
 """Seconds until the next attempt after every member has failed."""
 DENIAL_TTL = 1.0
@@ -68,6 +72,11 @@ A = TypeVar("A", bound=EtcdResponse)
 def first_client_url(member: ListedMember) -> str | None:
     """Return the URL that a member advertises. None if it has never run."""
     return next(iter(member.client_urls), None)
+
+
+def time_to_send(body: RequestBody) -> float:
+    """Return the seconds that an attempt gets in addition for the size of its request."""
+    return len(msgspec.json.encode(body)) / MIN_BYTES_PER_SECOND
 
 
 class EtcdClient:
@@ -119,13 +128,14 @@ class EtcdClient:
         A member may execute the request although its response is lost, so only send what may be executed twice.
         """
         ends = self.clock.monotonic() + deadline
-        while True:
-            try:
-                return await self.call_member(self.endpoints.best, path, body, kind, seconds=attempt)
-            except RetryElsewhere as err:
-                if not await self.wait_to_retry(ends):
-                    self._is_waiting_for_leader |= _is_read_through_leader(path, body)
-                    raise NoQuorum(no_quorum_reason(err.message)) from err
+        attempts = Attempts(
+            self.endpoints, lambda url: self.call_member(url, path, body, kind, seconds=deadline + attempt)
+        )
+        try:
+            return await attempts.first_answer(attempt + time_to_send(body), partial(self.wait_to_retry, ends))
+        except RetryElsewhere as err:
+            self._is_waiting_for_leader |= _is_read_through_leader(path, body)
+            raise NoQuorum(no_quorum_reason(err.message)) from err
 
     async def wait_to_retry(self, ends: float) -> bool:
         """Return whether there is time for another attempt before `ends`. Sleeps first if every member has failed."""
@@ -153,7 +163,7 @@ class EtcdClient:
 
     async def txn(self, compare: Sequence[RequestBody], success: Sequence[RequestBody]) -> TxnResponse:
         """Execute a transaction that may be executed twice."""
-        return await self.call("kv/txn", {"compare": compare, "success": success}, TxnResponse)
+        return await self.call("kv/txn", {"compare": compare, "success": success}, TxnResponse, deadline=COMMIT_TIMEOUT)
 
     async def members(self) -> tuple[ListedMember, ...]:
         """Return all members. A member answers this without a quorum too."""

@@ -2,7 +2,8 @@
 
 Each commit of a head also writes the key `commit/<head uid>`, if that key is unchanged. So a transaction can succeed
 only once, however often it is sent, and the key's value names the last commit. A transaction that fails writes
-`commit/<head uid>/refused`. Afterwards no transaction that was sent before can succeed.
+`commit/<head uid>/refused`. Afterwards no transaction that was sent before can succeed. A repetition of a decided
+transaction writes nothing: with a slow disk it would otherwise make the next transaction fail, again and again.
 """
 
 from __future__ import annotations
@@ -10,12 +11,14 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Sequence
+from functools import partial
 
 from agent.base.advice import Message
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
+from agent.records.etcd.attempts import Attempts
 from agent.records.etcd.cache import Cache
-from agent.records.etcd.client import CALL_TIMEOUT, EtcdClient, no_quorum_reason
+from agent.records.etcd.client import ATTEMPT_TIMEOUT, COMMIT_TIMEOUT, EtcdClient, no_quorum_reason, time_to_send
 from agent.records.etcd.errors import NoQuorum, QuotaExceeded, RetryElsewhere
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import RequestBody, TxnResponse, compare_mod_revision, put_op, range_op
@@ -60,7 +63,8 @@ class Committer:
         """
         began_at = self._clock.monotonic()  # Before the lock, so that a pause of the agent still shows as a gap.
         async with self._lock:
-            commit_id, ends, is_confirmed = secrets.token_hex(8).encode(), self._clock.monotonic() + CALL_TIMEOUT, False
+            commit_id = secrets.token_hex(8).encode()
+            is_confirmed = False
             while True:
                 try:
                     compares, operations = build_transaction(self._cache, self._layout, changes)
@@ -72,7 +76,7 @@ class Committer:
                     continue
                 txn = self._txn_body(compares, operations, commit_id)
                 try:
-                    revision, succeeded = await self._execute(txn, commit_id, ends)
+                    revision, succeeded = await self._execute(txn, commit_id)
                 except BaseException:
                     self._is_in_doubt = True
                     raise
@@ -81,51 +85,52 @@ class Committer:
                 await self._quorum_check.wait_for_revision(revision)
                 is_confirmed = True
             self._commit_revision = revision
-            await self._quorum_check.wait_for_commit(revision)
+            await self._quorum_check.wait_for_commit(revision, {change.kind for change in changes})
             self._is_in_doubt = False
             self._quorum_check.count_commit(began_at)
             return revision
 
-    async def _execute(self, txn: RequestBody, commit_id: bytes, ends: float) -> tuple[int, bool]:
+    async def _execute(self, txn: RequestBody, commit_id: bytes) -> tuple[int, bool]:
         """Send the transaction until etcd answers. Returns etcd's revision, and whether the compares held."""
-        sent = False
-        while True:
-            try:
-                response = await self._client.call_member(self._client.endpoints.best, "kv/txn", txn, TxnResponse)
-            except RetryElsewhere as err:
-                sent = sent or err.sent
-                if not await self._client.wait_to_retry(ends):
-                    reason = no_quorum_reason(err.message)
-                    raise outcome_unknown(NoQuorum(reason)) if sent else NoQuorum(reason) from err
-            except AgentError as err:
-                if isinstance(err, QuotaExceeded):
-                    self._quorum_check.check_alarms_soon()
-                elif not sent:
-                    raise
-                return await self._find_commit(commit_id, err, sent=sent), True
-            else:
-                return self._read_response(response, commit_id)
+        client = self._client
+        may_retry = partial(client.wait_to_retry, self._clock.monotonic() + COMMIT_TIMEOUT)
+        attempts = Attempts(
+            client.endpoints, lambda url: client.call_member(url, "kv/txn", txn, TxnResponse, seconds=COMMIT_TIMEOUT)
+        )
+        try:
+            response = await attempts.first_answer(ATTEMPT_TIMEOUT + time_to_send(txn), may_retry)
+        except RetryElsewhere as err:
+            failure = NoQuorum(no_quorum_reason(err.message))
+            raise outcome_unknown(failure) if attempts.is_in_doubt else failure from err
+        except AgentError as err:
+            if isinstance(err, QuotaExceeded):
+                self._quorum_check.check_alarms_soon()
+            elif not attempts.is_in_doubt:
+                raise
+            return await self._find_commit(commit_id, err, sent=attempts.is_in_doubt), True
+        return self._read_response(response, commit_id)
 
     def _txn_body(self, compares: list[RequestBody], operations: list[RequestBody], commit_id: bytes) -> RequestBody:
+        is_undecided = [
+            compare_mod_revision(self._commit_key, self._commit_revision),
+            compare_mod_revision(self._refused_key, self._refused_revision),
+        ]
+        refuse = {"request_txn": {"compare": is_undecided, "success": [put_op(self._refused_key, b"")]}}
         return {
-            "compare": [
-                compare_mod_revision(self._commit_key, self._commit_revision),
-                compare_mod_revision(self._refused_key, self._refused_revision),
-                *compares,
-            ],
+            "compare": [*is_undecided, *compares],
             "success": [*operations, put_op(self._commit_key, commit_id)],
-            "failure": [range_op(self._commit_key), put_op(self._refused_key, b"")],
+            "failure": [refuse, range_op(self._commit_key), range_op(self._refused_key)],
         }
 
     def _read_response(self, response: TxnResponse, commit_id: bytes) -> tuple[int, bool]:
         if response.succeeded:
             return response.header.revision, True
-        self._refused_revision, self._commit_revision = response.header.revision, 0
-        for kv in response.responses[0].response_range.kvs:
-            self._commit_revision = kv.mod_revision
-            if kv.value == commit_id:
-                return kv.mod_revision, True  # An earlier attempt succeeded, and its response was lost.
-        return response.header.revision, False
+        commits, refusals = (op.response_range.kvs for op in response.responses[-2:])
+        self._commit_revision = commits[0].mod_revision if commits else 0
+        self._refused_revision = refusals[0].mod_revision if refusals else 0
+        if commits and commits[0].value == commit_id:
+            return self._commit_revision, True  # Another attempt has succeeded.
+        return max(self._commit_revision, self._refused_revision), False
 
     async def _find_commit(self, commit_id: bytes, refusal: AgentError, *, sent: bool) -> int:
         """Return the revision of the commit if it was made in spite of `refusal`. Otherwise raise `refusal`.

@@ -145,23 +145,23 @@ class EtcdStore:
 
     async def get(self, kind: Kind, uid: str) -> Record | None:
         """Return the record, or None."""
-        self._check_readable()
+        self._check_readable(kind)
         return self._cache.record(kind, uid)
 
     async def get_by_name(self, kind: Kind, name: str) -> Record | None:
         """Return the record of that kind with that name, or None."""
-        self._check_readable()
+        self._check_readable(kind)
         uid = self._cache.find_uid(NameKey(kind, name))
         return self._cache.record(kind, uid) if uid is not None else None
 
     async def list_records(self, kind: Kind) -> list[Record]:
         """Return all records of a kind, sorted by uid."""
-        self._check_readable()
+        self._check_readable(kind)
         return self._cache.records(kind)
 
     async def list_references(self) -> set[str]:
         """Return all names of files in all records."""
-        self._check_readable()
+        self._check_readable(*Kind)
         return await self._cache.references()
 
     async def commit(self, *changes: Change) -> int:
@@ -304,16 +304,17 @@ class EtcdStore:
         except Conflict:  # Nothing has changed.
             await self._disks.state.run(aside.unlink)
             raise
-        await self._quorum_check.wait_for_commit(revision)
+        await self._quorum_check.wait_for_commit(revision, kinds)
         await self._flush()
         await self._disks.state.run(sqlite_file.remove_replaced, aside.parent, aside)
         log.warning("Database restored", backup=str(source), old=str(aside))
         return aside
 
-    def _check_readable(self) -> None:
+    def _check_readable(self, *kinds: Kind) -> None:
         if self._closed:
             raise Unavailable("the database is closed: the agent is stopping")
         self._cache.check_readable()
+        self._quorum_check.check_own_commits(kinds)
 
     def _require_quorum(self) -> None:
         if self._closed or self._quorum_check.lacks_quorum:

@@ -21,6 +21,8 @@ class Relay:
     """The responses to this many transactions are lost."""
     hold: int = 0
     """This many transactions are delayed until `release` is set."""
+    delay: float = 0.0
+    """Seconds until each transaction reaches etcd."""
     full: set[int] = field(default_factory=set)
     """The numbers (see `passed`) of transactions that are executed, but answered with an error.
 
@@ -78,6 +80,7 @@ class Relay:
             await asyncio.Event().wait()
         if self.closed:
             return _no_space()
+        await asyncio.sleep(self.delay)
         content = await self._pass(body)
         if self.lose:
             self.lose -= 1
