@@ -79,6 +79,7 @@ files usage
 files verify
 files sync
 services logs clusterware-x""".splitlines()
+SINCE_782CBABA = ["files usage .", "files rm --recursive old.iso --dry-run"]
 HAS = {
     "674b54b": ONLY_674B54B,
     "c16ca8e": ONLY_C16CA8E,
@@ -88,7 +89,7 @@ HAS = {
     "12814135": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
     "6fcd1f09": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
     "c15d7057": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "782cbaba": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
+    "782cbaba": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
 }
 """What each release can do beside IN_BOTH. The groups above are named for the two builds of 0.2.0."""
 *OLDER, LAST = HAS
@@ -128,8 +129,8 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
 
     head.write("/root/saved.json", '{"records": []}')
     has = HAS[commit]
-    lacks = [command for command in (*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER) if command not in has]
-    for command in (*lacks, "files usage .", "files rm --recursive old.iso --yes"):
+    lacks = [command for command in (*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_782CBABA) if command not in has]
+    for command in lacks:
         run(command, FAILED, USAGE, says="another version")
     for command in has:
         run(command, OK, DEGRADED)

@@ -45,11 +45,16 @@ async def no_sole_files(uids: Collection[str]) -> dict[str, SoleFiles]:
     return dict.fromkeys(uids, SoleFiles())
 
 
+async def no_rollback_needs():
+    return []
+
+
 def agent_routes(**objects: object) -> list[Route]:
     """Return all routes. Each feature's `routes` gets the objects that its parameters name, and None for others."""
     objects.setdefault("disks", DISKS)
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
+    objects.setdefault("rollbacks", no_rollback_needs)
     routes = []
     for name in _MODULES:
         make = import_module(f"agent.{name}").routes

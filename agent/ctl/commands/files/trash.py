@@ -56,7 +56,7 @@ def empty_trash(arguments: Arguments) -> Result[list[TrashEntry]] | Result[Delet
     if not files:
         return Result(files, views.content, json={"removed": []}, changed=False)
     as_json = {"removed": shown.raw_data} | select_details(shown.raw_meta, "rollbacks")
-    planned = DeletionPlan(files, shown.meta.get("rollbacks", ()))
+    planned = DeletionPlan(files, decode(shown.raw_meta.get("rollbacks", ()), list[RollbackNeed]))
     plan = Result(planned, views.deletion_plan, partial(views.deletion_plan, fold=True), json=as_json)
     if arguments.dry_run:
         return plan
