@@ -134,7 +134,8 @@ async def test_a_removal_counts_only_the_files_that_went(disk):
         named = await audit(site, "POST /head/files/remove?force=1", body)
         rest = await audit(site, "DELETE /head/files/unused?force=1")
     assert named[-1]["MESSAGE"] == "Change applied: root moved 1 file to the trash; 2 skipped"
-    assert rest[-1]["MESSAGE"] == "Nothing changed: root asked to move the unused files to the trash; 1 skipped"
+    # A directory that the agent may not write protects its files, so they were no target.
+    assert rest[-1]["MESSAGE"] == "Nothing changed: root asked to move the unused files to the trash"
 
 
 @pytest.mark.root

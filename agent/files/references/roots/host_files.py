@@ -72,7 +72,8 @@ class HostFiles:
         """
         tops = await self._disks.store.attempt(f"use the file store {self._store}", lambda: store_paths(self._store))
         try:
-            found = await asyncio.wait_for(self._thread.run(self._read_all, tops), self._timeout)
+            async with asyncio.timeout(self._timeout):  # In Python 3.11, `wait_for` can lose a cancellation.
+                found = await self._thread.run(self._read_all, tops)
         except OSError as err:  # TimeoutError is one.
             problem = err.strerror or "its disk, or that of a path in it, does not answer"
             reason = Message(
