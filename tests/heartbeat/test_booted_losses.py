@@ -20,6 +20,11 @@ def advised_command(head, text):
     return re.findall("`(.*?)`", wait_for(find, text, 60, pause=0.5)[0])[0]
 
 
+def is_seen_up(observer, head):
+    """After a slow start, the verdict ends before the observer calls the head up. Only a head that is up gets lost."""
+    return re.findall(rf"Head is (up|suspect|down): {head.name}", observer.journal())[-1] == "up"
+
+
 def test_the_advised_commands_show_the_crashes(three):
     observer, _, crashing = three.heads
     crashing.kill_for_good()
@@ -29,6 +34,7 @@ def test_the_advised_commands_show_the_crashes(three):
 
     for _ in range(2):
         three.settled()
+        wait_for(lambda: is_seen_up(observer, crashing), "the observer's own opinion to be up", 60)
         before = crashing.show(UNIT, "InvocationID")
         crashing.signal(signal.SIGKILL)
         wait_for(lambda before=before: crashing.show(UNIT, "InvocationID") != before, "a new agent")
