@@ -15,8 +15,8 @@ from pathlib import Path
 
 from agent import __version__
 from agent.app import startup
-from agent.base.dev_hint import suggest_dev
-from agent.base.options import OptionParser, merge_repeated
+from agent.base.arguments.options import OptionParser, merge_repeated
+from agent.base.host.dev_hint import suggest_dev
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
 from agent.config.etcd_ports import check_port_changes, keep_working_ports
 from agent.config.loader import UidMissing
@@ -136,7 +136,7 @@ def _log_invalid_configuration(reason: str) -> bool:
         return False
     import structlog
 
-    from agent.base.advice import Message, Worded, ctl
+    from agent.base.text.advice import Message, Worded, ctl
     from agent.log.setup import Logging
 
     logging = Logging("info", "journal")

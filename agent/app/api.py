@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from agent.base.addresses import own_addresses
+from agent.base.host.addresses import own_addresses
 from agent.compat.routes import with_old_names
 from agent.feature import Core, Feature, Runtime
 from agent.files.references.service import References
 from agent.tls.peer_certificate import PeerCertificate
-from agent.web import metrics_routes
+from agent.web.access.authorization import Authorizer
 from agent.web.application import ApiApplication
-from agent.web.authorization import Authorizer
-from agent.web.cluster_access import ClusterAccess
-from agent.web.connection_limits import ConnectionLimits
-from agent.web.event_streams import EventStreams
-from agent.web.http_metrics import HttpMetrics
-from agent.web.metrics import request_metrics
-from agent.web.openapi import with_document
-from agent.web.token_claims import VerifyToken
+from agent.web.cluster.access import ClusterAccess
+from agent.web.connections.event_streams import EventStreams
+from agent.web.connections.limits import ConnectionLimits
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.metrics.families import request_metrics
+from agent.web.request.token_claims import VerifyToken
+from agent.web.routes import metrics as metrics_routes
+from agent.web.routes.openapi import with_document
 
 
 def build_api(

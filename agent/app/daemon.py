@@ -20,13 +20,13 @@ import structlog
 from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
 from agent.app.failed_start import refuse_pending_connections
-from agent.base.advice import Message, Worded, ctl
-from agent.base.disks import DiskHangs
+from agent.base.disks.disks import DiskHangs
 from agent.base.errors import AgentError
-from agent.base.heap import trim_heap
-from agent.base.loops import BackgroundTasks, Loops
+from agent.base.host.heap import trim_heap
+from agent.base.host.versions import list_unsupported
+from agent.base.jobs.loops import BackgroundTasks, Loops
+from agent.base.text.advice import Message, Worded, ctl
 from agent.base.threads import Threads, finish_work
-from agent.base.versions import list_unsupported
 from agent.config import ConfigError, LiveConfig, reload, system_files
 from agent.feature import Runtime
 from agent.log.setup import Logging

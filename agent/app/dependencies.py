@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.environment import Dependency
+from agent.base.jobs.dependency import Dependency
+from agent.base.text.advice import Message, Text, ctl
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.feature import Core, Runtime
 from agent.files.unused.file_service import FileService

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from agent.app import dev_directory
 from agent.app.dev_advice import adapt_command
-from agent.base.advice import Message, Text
-from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
-from agent.base.installation import PACKAGE
+from agent.base.host.distribution import local_bindings_command
+from agent.base.host.installation import PACKAGE
+from agent.base.text.advice import Message, Text
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER, Mode, SystemdAccess
 from agent.log.sanitize import print_sanitized
@@ -25,7 +25,7 @@ from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.systemd.unit_tracker import SYSTEM_BUS
 from agent.tls.key_files import CLIENT_CA_FILE
-from agent.web.dev_refusals import curl_on_socket
+from agent.web.access.dev_refusals import curl_on_socket
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""

@@ -8,7 +8,7 @@ from functools import partial, reduce
 from pathlib import Path
 
 from agent.app.dev_directory import SSH_KEY, STATE
-from agent.base.advice import CTL, Command, Message, command, ctl
+from agent.base.text.advice import CTL, Command, Message, command, ctl
 from agent.config.mode import DEV_ETCD_LOG, SystemdAccess, for_user_units
 from agent.config.sections import StateConfig
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT

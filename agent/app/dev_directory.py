@@ -17,11 +17,11 @@ from uuid import uuid4
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from agent.base import file_presence
-from agent.base.durable_files import write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
-from agent.base.formatting import join_some
-from agent.base.forms import FormError
+from agent.base.text.formatting import join_some
+from agent.base.text.forms import FormError
 from agent.cluster.etcd_member.settings import SETTINGS_FILE
 from agent.config import Config, ConfigError, ini, load
 from agent.config.editor import set_key

@@ -9,10 +9,10 @@ from __future__ import annotations
 import socket
 from contextlib import suppress
 
-from agent.base.advice import Message
+from agent.base.api.json_codec import encode_json
+from agent.base.api.wire import NOT_STARTED
 from agent.base.errors import Unavailable
-from agent.base.json_codec import encode_json
-from agent.base.wire import NOT_STARTED
+from agent.base.text.advice import Message
 from agent.systemd import sd_daemon
 
 _MAX_CONNECTIONS = 8192

@@ -6,11 +6,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from agent.base.advice import Message, Part, Text, command, ctl, systemctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock, Dependency
-from agent.base.jobs import JobFailed
-from agent.base.loops import Loop, Loops
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
+from agent.base.jobs.dependency import Dependency
+from agent.base.jobs.loops import Loop, Loops
+from agent.base.jobs.monitor import JobFailed
+from agent.base.text.advice import Message, Part, Text, command, ctl, systemctl
 from agent.cluster.etcd_member.supervisor import SEE_MEMBER_JOURNAL
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.config.etcd_ports import check_port_changes

@@ -9,14 +9,15 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from prometheus_client.metrics_core import Metric
 
 from agent import __version__
-from agent.base.disks import Disks
-from agent.base.environment import Clock, Dependency
-from agent.base.loops import Loops
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
+from agent.base.jobs.dependency import Dependency
+from agent.base.jobs.loops import Loops
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
-from agent.web.exposition import call_or_none, counter, gauge
-from agent.web.health_routes import check_dependencies
+from agent.web.metrics.exposition import call_or_none, counter, gauge
+from agent.web.routes.health import check_dependencies
 
 
 async def agent_metrics(

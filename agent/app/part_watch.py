@@ -5,11 +5,11 @@ from __future__ import annotations
 import structlog
 
 from agent.app.findings import check_journal
-from agent.base.advice import Message, Worded, ctl
-from agent.base.disks import Disk, Disks
-from agent.base.environment import Clock
-from agent.base.loops import Loops
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disk, Disks
+from agent.base.jobs.loops import Loops
 from agent.base.probe import PROBE_INTERVAL
+from agent.base.text.advice import Message, Worded, ctl
 from agent.doctor.disk_findings import lost_disk, silent_disk
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.log.setup import Logging

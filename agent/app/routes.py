@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.app.wire import SHOW_CONFIG
 from agent.config import LiveConfig
 from agent.config.description import Setting, describe
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.config.description import Setting
 
 SHOW_CONFIG = Endpoint("GET", "/head/config", list[Setting])

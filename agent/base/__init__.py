@@ -1,1 +1,1 @@
-"""Small parts that every folder uses: errors, clocks, loops, durable files, parsers."""
+"""Small parts that every folder uses: errors, the clock, threads, state files, and a folder for each larger job."""

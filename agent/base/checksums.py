@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from typing_extensions import override
 
-from agent.base.forms import strip_text, unquote
+from agent.base.text.forms import strip_text, unquote
 
 BLOCK_BYTES = 2**20
 """The unit in which large files are read, hashed and written."""

@@ -1,9 +1,22 @@
-"""The clocks of this machine."""
+"""The time. Code takes a `Clock`, so that tests can control it."""
 
 from __future__ import annotations
 
 import time
 from datetime import UTC, datetime
+from typing import Protocol
+
+
+class Clock(Protocol):
+    """The time."""
+
+    def monotonic(self) -> float:
+        """Return seconds on a clock that is never set. For durations."""
+        ...
+
+    def now(self) -> datetime:
+        """Return the current time in UTC, timezone-aware. For records and messages."""
+        ...
 
 
 class SystemClock:

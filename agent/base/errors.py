@@ -1,11 +1,11 @@
-"""Expected errors. `agent.web.envelope` maps them to HTTP statuses."""
+"""Expected errors. `agent.web.response.envelope` maps them to HTTP statuses."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, ClassVar, Self
 
-from agent.base.advice import Message, Part, Text
+from agent.base.text.advice import Message, Part, Text
 
 CONNECT_TIMEOUT_GUESS = Part("words", ": it is switched off, a firewall is in between, or the MTU is wrong")
 """The usual causes of a timeout while connecting. A starved agent omits this part, and the advice after it."""

@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 from typing_extensions import override
 
-from agent.base.disks import Disks
-from agent.base.durable_files import write_atomically
+from agent.base.api.json_codec import JSON_ERRORS, encode_json
+from agent.base.disks.disks import Disks
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS, encode_json
 from agent.base.persistent_state import PersistentState
 from agent.base.threads import Threads
 

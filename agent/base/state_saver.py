@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
 from agent.base.persistent_state import PersistentState
 
 _RETRY_INTERVAL = 60.0

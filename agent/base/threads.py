@@ -1,7 +1,7 @@
 """Threads for calls that may never return.
 
 asyncio's own threads are few, all features share them, and the process waits for them at its exit. So
-`asyncio.to_thread` is only for computing. Work on files goes to a disk of `agent.base.disks`.
+`asyncio.to_thread` is only for computing. Work on files goes to a disk of `agent.base.disks.disks`.
 """
 
 from __future__ import annotations

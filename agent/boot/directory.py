@@ -12,10 +12,11 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base import file_presence, selinux
-from agent.base.durable_files import write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import write_atomically
+from agent.base.disks.mounts import require_mounted
 from agent.base.errors import Unavailable
-from agent.base.mounts import require_mounted
+from agent.base.host import selinux
 from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set

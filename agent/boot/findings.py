@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from agent.base.advice import Message, Text, command, ctl, operands, systemctl
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, Text, command, ctl, operands, systemctl
+from agent.base.text.formatting import join_some
 from agent.boot.directory import SetState
 from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, RoundResult
 from agent.boot.labels import WrongLabel, relabel_command

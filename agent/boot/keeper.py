@@ -10,13 +10,13 @@ from typing import TypeVar
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message
-from agent.base.disks import DiskHangs, Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, Unavailable
-from agent.base.formatting import join_some
-from agent.base.jobs import JobFailed
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
+from agent.base.jobs.monitor import JobFailed
+from agent.base.text.advice import Message
+from agent.base.text.formatting import join_some
 from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import BootCause, BootProblem, Plan, plan_sets

@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base import selinux
-from agent.base.advice import Command, command
+from agent.base.host import selinux
+from agent.base.text.advice import Command, command
 
 
 class WrongLabel(NamedTuple):

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.boot.keeper import INTERVAL, BootKeeper
-from agent.web.exposition import gauge
+from agent.web.metrics.exposition import gauge
 
 
 async def boot_metrics(keeper: BootKeeper | None, clock: Clock) -> AsyncIterator[Metric]:

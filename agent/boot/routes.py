@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.boot.survey import SetSurvey
 from agent.boot.wire import LIST_SETS, SERVED_SETS, ServedSets, SetHeads
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

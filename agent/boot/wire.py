@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 
 
 class ServedSet(Struct, frozen=True, omit_defaults=True):

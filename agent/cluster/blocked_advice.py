@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.base.advice import CTL, Command, Message
+from agent.base.text.advice import CTL, Command, Message
 from agent.doctor.finding import Finding, reword
 from agent.doctor.first_step import cut_after_first_step
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from agent.base.addresses import own_subnets
-from agent.base.advice import Text
+from agent.base.host.addresses import own_subnets
+from agent.base.text.advice import Text
 from agent.cluster import removal_routes
 from agent.cluster.ca import routes as ca_routes
 from agent.cluster.ca.rotation import CaRotation

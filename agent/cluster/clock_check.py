@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from agent.base.advice import Message, Text, head
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
+from agent.base.text.advice import Message, Text, head
 from agent.doctor.finding import Finding
 from agent.records.record_store import RecordStore
 

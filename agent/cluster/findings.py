@@ -10,12 +10,11 @@ from functools import partial
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, command, ctl, head, systemctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_bytes, format_duration, rfc3339
-from agent.base.names import ETCD_UNIT
-from agent.base.state_directory import StateDirectory
+from agent.base.host.names import ETCD_UNIT
+from agent.base.text.advice import Message, Text, command, ctl, head, systemctl
+from agent.base.text.formatting import format_bytes, format_duration, rfc3339
 from agent.cluster.blocked_advice import postpone_writes
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.versions import MemberVersions, find_missed_release, parse_version, version_problem
@@ -25,6 +24,7 @@ from agent.cluster.membership_findings import check_pending_change, explain_depa
 from agent.cluster.running_heads import RunningHeads
 from agent.config.sections import EtcdConfig
 from agent.config.system_files import AGENT_UNIT
+from agent.database.state_directory import StateDirectory
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,

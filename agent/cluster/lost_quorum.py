@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from agent.base.advice import Message, head
+from agent.base.text.advice import Message, head
 from agent.cluster.blocked_advice import postpone_writes
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, reword
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from agent.base.advice import Message, ctl, head
+from agent.base.text.advice import Message, ctl, head
 from agent.cluster.join.refusals import advise_keeping_records
 from agent.doctor.finding import THIS_HEAD, Finding, reword, warning
 from agent.peers.membership_state import Evidence, MembershipState

@@ -23,11 +23,11 @@ from agent.heads.wire import (
     StopCheck,
 )
 from agent.tokens.wire import tokens_meta
-from agent.web.audit import Audit
-from agent.web.plans import plan_meta
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
+from agent.web.request.plans import plan_meta
+from agent.web.request.token_claims import ADMIN_PERMISSION
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import ADMIN_PERMISSION
 
 _EVICT_DOWN_AUDIT = Audit(
     "evict", "evicted", "<{forwarded_to:if}heads that are down|{head_uid:uid}|the heads that are down>"

@@ -7,9 +7,9 @@ from collections.abc import Callable
 import msgspec.structs
 
 from agent import __version__
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Forbidden
-from agent.base.forms import normalize_url
+from agent.base.text.forms import normalize_url
 from agent.cluster.etcd_member.supervisor import MemberSupervisor
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ADD_HEAD, SHOW_CLUSTER, ClusterInfo, JoinResponse
@@ -42,8 +42,8 @@ from agent.records.record_store import RecordStore
 from agent.records.wire import Backup
 from agent.tls.identity import HeadIdentity
 from agent.tokens.wire import tokens_meta
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result, invalid_field
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
 

@@ -7,9 +7,9 @@ from typing import Annotated
 from msgspec import Meta, Struct, field
 from typing_extensions import override
 
-from agent.base import basic_endpoints
-from agent.base.endpoint import Endpoint
-from agent.base.progress import Progress
+from agent.base.api import basic_endpoints
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.progress import Progress
 from agent.heads.sole_files import SoleFilesMeta
 from agent.heads.wire import RecordSource
 from agent.records.wire import Backup

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import InvalidValue
 from agent.compat import old_files
 from agent.compat.object_import import add_objects, list_objects, read_objects

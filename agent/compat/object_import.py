@@ -9,7 +9,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.records.file_references import find_record_references
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import ABSENT, Put, RecordStore, split_into_commits

@@ -20,10 +20,10 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from agent.base import file_presence
-from agent.base.durable_files import fsync_path
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import fsync_path
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS
 from agent.records.sqlite.schema import APPLICATION_ID
 
 DATABASE, ENGINE_FILE, IMPORTED = "agent.db", "engine.json", "imported"

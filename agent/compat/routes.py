@@ -12,9 +12,9 @@ import msgspec
 from msgspec import Meta, Struct
 from typing_extensions import override
 
-from agent.base.advice import Message, ctl
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict, InvalidValue
+from agent.base.text.advice import Message, ctl
 from agent.compat.shared_ca import is_shared_ca
 from agent.files.references.service import References
 from agent.files.wire import FileReferrer, KeptFile
@@ -22,7 +22,7 @@ from agent.heads.routes import HEADS_BY_UID
 from agent.heads.wire import WarningsMeta
 from agent.peers.head_record import HEADS
 from agent.tls.cluster_members import ClusterMembers, Head
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 _DEPRECATED = Meta(extra_json_schema={"deprecated": True})

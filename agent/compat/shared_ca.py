@@ -6,9 +6,9 @@ import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from agent.base import file_presence
-from agent.base.advice import Message, ctl
-from agent.base.durable_files import write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import write_atomically
+from agent.base.text.advice import Message, ctl
 from agent.compat import old_files
 from agent.doctor.finding import THIS_HEAD, Finding, warning
 from agent.tls.ca_certificates import parse_cas

@@ -6,7 +6,7 @@ cluster's record lists them. A head leaves that list when it has joined and adde
 
 from __future__ import annotations
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.compat.shared_ca import is_shared_ca
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind

@@ -14,11 +14,11 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from agent.base import file_presence
-from agent.base.advice import Message, Text, ctl
-from agent.base.disks import Disks
-from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.disks import Disks
+from agent.base.disks.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, Text, ctl
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.cluster.state.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory

@@ -10,11 +10,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import cast
 
-from agent.base import file_presence
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks import file_presence
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.cluster.state.directories import MembershipDirectory
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over

@@ -10,8 +10,8 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.base.durable_files import write_atomically
-from agent.base.names import SERVICE_UNIT
+from agent.base.disks.durable_files import write_atomically
+from agent.base.host.names import SERVICE_UNIT
 from agent.config.editor import set_key
 
 AUTO_PATH = Path("/etc/clusterware-head-agent/head-agent.auto.ini")

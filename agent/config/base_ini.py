@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from agent.base.forms import FormError
+from agent.base.text.forms import FormError
 from agent.config.ini import clean_value, split_lines
 from agent.config.values import DOTTED_KEY
 

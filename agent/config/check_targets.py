@@ -6,7 +6,7 @@ import ipaddress
 import re
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
-from agent.base.forms import FormError, split_list
+from agent.base.text.forms import FormError, split_list
 from agent.config.values import HOST, ValueType, check_server
 
 DNS_TYPES = ("A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT")

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl
 from agent.config.values import PATH, ValueType, duration, list_of, one_of
 
 RETIRED_KEYS: dict[str, dict[str, ValueType[Any]]] = {

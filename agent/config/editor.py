@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agent.base.forms import FormError
+from agent.base.text.forms import FormError
 from agent.config.ini import clean_value, scan, split_comment, split_lines
 from agent.config.sections import NAMES
 

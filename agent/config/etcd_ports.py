@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from agent.base.addresses import has_listener
-from agent.base.advice import Message, command
-from agent.base.untrusted_files import read_json_object
+from agent.base.disks.untrusted_files import read_json_object
+from agent.base.host.addresses import has_listener
+from agent.base.text.advice import Message, command
 from agent.config import system_files
 from agent.config.auto_file import CLIENT_PORT
 from agent.config.loader import ConfigError, read_auto

@@ -6,7 +6,7 @@ import re
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
-from agent.base.forms import QUOTED, unquote
+from agent.base.text.forms import QUOTED, unquote
 
 _HEADER = re.compile(r"\[([^\]]+)\]\s*(?:[#;].*)?")
 _PAIR = re.compile(r"([^\[=:][^=:]*)[=:](.*)")

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from agent.base import file_presence
-from agent.base.advice import Message, Text, ctl
-from agent.base.forms import FormError, decode_text, normalize_uid
+from agent.base.disks import file_presence
+from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.forms import FormError, decode_text, normalize_uid
 from agent.config import ini
 from agent.config.auto_file import (
     AUTO_BACKUP,

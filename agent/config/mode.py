@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
-from agent.base.advice import Command, Message, Text
-from agent.base.names import DEV_MARKER as DEV_MARKER
+from agent.base.host.names import DEV_MARKER as DEV_MARKER
+from agent.base.text.advice import Command, Message, Text
 
 DEV_ADDRESS = "127.0.0.1"
 DEV_CONFIG = "head-agent.ini"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent.base.advice import Message, command
+from agent.base.text.advice import Message, command
 from agent.config.auto_file import AUTO_PATH
 from agent.config.loader import CONFIG_PATH, ConfigError
 

@@ -14,14 +14,14 @@ import stat
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from agent.base.advice import Command, systemctl
-from agent.base.mounts import find_missing_mount
-from agent.base.names import AGENT_UNIT as AGENT_UNIT
-from agent.base.names import ETCD_COPY_UNIT
-from agent.base.names import ETCD_UNIT as ETCD_UNIT
-from agent.base.names import SERVICE_UNIT as SERVICE_UNIT
-from agent.base.names import SOCKET_UNIT as SOCKET_UNIT
-from agent.base.service_names import full_name
+from agent.base.disks.mounts import find_missing_mount
+from agent.base.host.names import AGENT_UNIT as AGENT_UNIT
+from agent.base.host.names import ETCD_COPY_UNIT
+from agent.base.host.names import ETCD_UNIT as ETCD_UNIT
+from agent.base.host.names import SERVICE_UNIT as SERVICE_UNIT
+from agent.base.host.names import SOCKET_UNIT as SOCKET_UNIT
+from agent.base.text.advice import Command, systemctl
+from agent.base.text.service_names import full_name
 from agent.config import Config
 from agent.config.sections import EtcdConfig, StateConfig
 

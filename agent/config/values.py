@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import SplitResult, urlsplit
 
-from agent.base import forms
-from agent.base.forms import BYTES, MIN_RATE, SECONDS, FormError, normalize_uid, normalize_url
+from agent.base.text import forms
+from agent.base.text.forms import BYTES, MIN_RATE, SECONDS, FormError, normalize_uid, normalize_url
 from agent.config.ini import split_comment
 
 T = TypeVar("T")

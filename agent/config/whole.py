@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.config.compat import RetiredKeys
 from agent.config.sections import (
     AccessConfig,

@@ -9,8 +9,8 @@ from contextlib import suppress
 import msgspec
 from msgspec import Struct
 
-from agent.base.advice import Message
 from agent.base.errors import AgentError
+from agent.base.text.advice import Message
 from agent.copies.wire import LIST_MISSING
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.tls.cluster_members import Head

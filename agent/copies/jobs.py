@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from uuid import uuid4
 
-from agent.base.advice import Text
+from agent.base.api.wire import steps_of
 from agent.base.errors import AgentError, Conflict, NotFound
-from agent.base.jobs import JobMonitor
-from agent.base.wire import steps_of
+from agent.base.jobs.monitor import JobMonitor
+from agent.base.text.advice import Text
 from agent.copies.wire import FileProgress, JobStatus, Outcome
 
 MAX_RUNNING_JOBS = 8

@@ -13,7 +13,7 @@ from agent.copies.fetch.fetcher import Fetcher
 from agent.copies.holders.file_view import Doubt, FileView, Holding
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.files.missing_files import MissingFiles
-from agent.web.exposition import counter, gauge
+from agent.web.metrics.exposition import counter, gauge
 
 
 async def copy_metrics(

@@ -1,6 +1,6 @@
 """The platform's own commands. The agent never changes the platform's objects, or adds a file to its store."""
 
-from agent.base.advice import Command, command
+from agent.base.text.advice import Command, command
 
 PLATFORM_COMMANDS = {"image": "cw-imgctl", "bootconfig": "cw-bootctl", "repo": "cw-clusterctl repos"}
 """By the kind of object. In earlier versions of the platform, they begin with `scyld-`."""

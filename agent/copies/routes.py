@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.forms import MIN_RATE
+from agent.base.text.forms import MIN_RATE
 from agent.config.values import duration
 from agent.copies.fetch.spare_copies import SpareFinder
 from agent.copies.jobs import DEFAULT_WAIT, CopyJobs
@@ -17,10 +17,10 @@ from agent.copies.wire import (
     JobStatus,
     SpareCopy,
 )
-from agent.web.audit import Audit
-from agent.web.file_response import FILE_TYPE, send_file
-from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
+from agent.web.transfer.file_response import FILE_TYPE, send_file
 
 WAIT = duration(0, 20)
 

@@ -9,9 +9,9 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound
+from agent.base.text.advice import Message, ctl
 from agent.config import LiveConfig
 from agent.copies.fetch.fetcher import CopyFailed, Fetcher
 from agent.copies.fetch.partial_files import PartialFiles

@@ -8,10 +8,10 @@ from typing import Annotated, Literal, TypedDict
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from agent.base import basic_endpoints
-from agent.base.advice import AdviceStep, Message, Text
-from agent.base.endpoint import Endpoint
-from agent.base.wire import OpenEnum, steps_of
+from agent.base.api import basic_endpoints
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import OpenEnum, steps_of
+from agent.base.text.advice import AdviceStep, Message, Text
 from agent.files.wire import MissingFile, MissingMeta
 
 

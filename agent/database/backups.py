@@ -11,12 +11,12 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Message, Worded, ctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
-from agent.base.exclusion import Claim, Exclusion
-from agent.base.formatting import rfc3339
+from agent.base.jobs.exclusion import Claim, Exclusion
+from agent.base.text.advice import Message, Worded, ctl
+from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
 from agent.database.packed_backups import describe_non_backup

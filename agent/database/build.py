@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from agent.base.state_directory import StateDirectory
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
@@ -12,6 +11,7 @@ from agent.database.findings import database_checks
 from agent.database.metrics import database_metrics
 from agent.database.record_transfer import RecordTransfer
 from agent.database.routes import routes
+from agent.database.state_directory import StateDirectory
 from agent.feature import Core, Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.files.unused.leftovers import LeftoverCleaner

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.base.advice import Message, Text
 from agent.base.errors import AgentError, InvalidValue
+from agent.base.text.advice import Message, Text
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.database.wire import CheckResult
 from agent.records.record import Kind, Record, RecordFinding

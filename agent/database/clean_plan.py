@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 import msgspec
 from msgspec import Struct
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.database.wire import CleanAction, CleanKind
 from agent.files.batches import sort_in_batches
 from agent.files.file_store import Leftover

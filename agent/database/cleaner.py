@@ -11,9 +11,9 @@ import structlog
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.base.environment import Clock
+from agent.base.api.progress import Progress
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.clean_plan import (

@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import datetime
 from functools import partial
 
-from agent.base.advice import Message, command, ctl
-from agent.base.environment import Clock
-from agent.base.formatting import format_duration
-from agent.base.state_directory import StateDirectory
+from agent.base.clock import Clock
+from agent.base.text.advice import Message, command, ctl
+from agent.base.text.formatting import format_duration
 from agent.database.backups import BackupManager
+from agent.database.state_directory import StateDirectory
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, failed, ok, warning
 from agent.doctor.wire import BackupLine

@@ -11,10 +11,10 @@ from itertools import islice
 import msgspec
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl
 from agent.base.errors import Conflict, FieldError, InvalidValue
-from agent.base.formatting import format_bytes
-from agent.base.forms import normalize_uid
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import format_bytes
+from agent.base.text.forms import normalize_uid
 from agent.database.object_changes import compare_objects
 from agent.database.wire import FORMAT, LoadPlan, SavedRecord, SavedRecords
 from agent.files.objects.links import Target, pin_links

@@ -11,7 +11,7 @@ from prometheus_client.metrics_core import Metric
 from agent.database.backups import BackupManager
 from agent.records.commit_gate import CommitGate
 from agent.records.record_store import RecordStore
-from agent.web.exposition import await_or_none, counter, gauge, histogram
+from agent.web.metrics.exposition import await_or_none, counter, gauge, histogram
 
 
 async def database_metrics(store: RecordStore, gate: CommitGate, manager: BackupManager) -> AsyncIterator[Metric]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from agent.base.advice import Message, command, ctl, operands
+from agent.base.text.advice import Message, command, ctl, operands
 from agent.database.wire import FORMAT
 from agent.files.file_kinds import COMPRESSED_KINDS, detect_kind
 

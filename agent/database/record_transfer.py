@@ -9,10 +9,10 @@ import structlog
 from msgspec.structs import replace
 
 from agent import __version__
-from agent.base.advice import Message
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message
+from agent.base.text.formatting import rfc3339
 from agent.database.backups import BackupManager
 from agent.database.load_plan import VERSION, Change, Schemas, plan_load
 from agent.database.object_changes import read_objects

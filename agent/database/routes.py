@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 from msgspec.structs import replace
 
-from agent.base.progress import Progress
+from agent.base.api.progress import Progress
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
@@ -34,8 +34,8 @@ from agent.database.wire import (
 )
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.wire import Backup
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result, convert_body, parse_object, read_body
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, convert_body, parse_object, read_body
 from agent.web.router import Route, RouteAccess
 
 _RESTORE_AUDIT = Audit("restore", "restored", "the database< from {backup}>")

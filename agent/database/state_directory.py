@@ -9,8 +9,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import TypeVar
 
-from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
+from agent.base.disks.usage import DiskUsage, read_disk_usage
 
 T = TypeVar("T")
 

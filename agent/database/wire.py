@@ -8,9 +8,9 @@ from typing import Any, Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
-from agent.base.advice import AdviceStep
-from agent.base.endpoint import Endpoint
-from agent.base.progress import Progress
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.progress import Progress
+from agent.base.text.advice import AdviceStep
 from agent.records.record import RecordFinding
 from agent.records.wire import Backup
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from agent.base.disks import Disks
-from agent.base.environment import Clock
-from agent.base.loops import Loops
-from agent.base.starvation import StarvationMeter
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
+from agent.base.host.starvation import StarvationMeter
+from agent.base.jobs.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig
 from agent.doctor.doctor import Doctor, DoctorCheck

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.base.advice import Message, Text, command, ctl, systemctl
+from agent.base.text.advice import Message, Text, command, ctl, systemctl
 from agent.doctor.finding import Cause, Finding, failed, warning
 
 _APPLY = ctl("config", "apply", root=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.base.advice import Message, command, systemctl
+from agent.base.text.advice import Message, command, systemctl
 from agent.doctor.finding import Finding, failed, warning
 
 _TODO = Message(

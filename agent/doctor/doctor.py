@@ -12,14 +12,14 @@ from functools import partial
 import structlog
 from msgspec import structs
 
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import DiskHangs, Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import DiskHangs, Disks
+from agent.base.disks.fsync_meter import SlowDisk
 from agent.base.errors import AgentError, NotFound, TimedOut
-from agent.base.fsync_meter import SlowDisk
-from agent.base.jobs import JobFailed
-from agent.base.loops import Loops, Pause
-from agent.base.starvation import Starvation
+from agent.base.host.starvation import Starvation
+from agent.base.jobs.loops import Loops, Pause
+from agent.base.jobs.monitor import JobFailed
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.etcd_timeouts import is_about_own_member, list_etcd_timeouts, report_slow_disk
 from agent.doctor.finding import (

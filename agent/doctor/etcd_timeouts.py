@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, MutableMapping, Sequence
 from typing import Any
 
-from agent.base.advice import Message, Worded, command, ctl, head
+from agent.base.disks.fsync_meter import SlowDisk
 from agent.base.errors import AgentError, TimedOut
-from agent.base.fsync_meter import SlowDisk
+from agent.base.text.advice import Message, Worded, command, ctl, head
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, warning
 from agent.doctor.timeouts import QUORUM_CODES, keep_observation
 

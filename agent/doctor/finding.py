@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
-from agent.base.advice import AdviceStep, Command, Message, Part, Text
-from agent.base.wire import steps_of
+from agent.base.api.wire import steps_of
+from agent.base.text.advice import AdviceStep, Command, Message, Part, Text
 
 THIS_HEAD = "this head"
 """The subject of findings about the head that reports them."""

@@ -11,9 +11,9 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message, Part, Worded
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Message, Part, Worded
 from agent.doctor.finding import CAUSES_OF_TIMEOUTS, THIS_HEAD, Finding, Level
 from agent.doctor.first_step import cut_after_first_step
 from agent.log.head_names import HEAD_NAMES

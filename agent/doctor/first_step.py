@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from agent.base.advice import Message, Part
+from agent.base.text.advice import Message, Part
 
 _END_OF_CLAUSE = r"[;.] "
 _END_OF_SENTENCE = r"\. "

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import groupby
 
-from agent.base.advice import Message, ctl
-from agent.base.formatting import join_some
-from agent.base.jobs import JobFailure
+from agent.base.jobs.monitor import JobFailure
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import join_some
 from agent.doctor.finding import THIS_HEAD, Finding, failed
 
 JOBS_CHECK = "jobs"

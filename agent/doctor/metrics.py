@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from prometheus_client.metrics_core import Metric
 
 from agent.doctor.finding import Finding, Level
-from agent.web.exposition import gauge
+from agent.web.metrics.exposition import gauge
 
 
 async def finding_metrics(read_last: Callable[[], tuple[Sequence[Finding], float]]) -> AsyncIterator[Metric]:

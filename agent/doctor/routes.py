@@ -7,8 +7,8 @@ from pathlib import Path
 
 from msgspec import structs
 
+from agent.base.api.wire import Changed
 from agent.base.threads import JOURNAL_READER
-from agent.base.wire import Changed
 from agent.doctor import support_data
 from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding, redact_paths
@@ -21,9 +21,9 @@ from agent.doctor.wire import (
     Report,
     without_measurements,
 )
-from agent.web.audit import Audit
-from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import RequestContext, Result
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE, snapshot_stream
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 MAX_REPORT_AGE = 5.0

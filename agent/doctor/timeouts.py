@@ -6,9 +6,9 @@ from collections.abc import Callable, MutableMapping
 from dataclasses import replace
 from typing import Any
 
-from agent.base.advice import CTL, Message, Worded, command, ctl, head
 from agent.base.errors import CONNECT_TIMEOUT_GUESS, AgentError, TimedOut
-from agent.base.starvation import Starvation
+from agent.base.host.starvation import Starvation
+from agent.base.text.advice import CTL, Message, Worded, command, ctl, head
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, reword, warning
 
 LOAD_CHECK = "load"

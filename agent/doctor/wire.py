@@ -7,9 +7,9 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base import basic_endpoints
-from agent.base.endpoint import Endpoint
-from agent.base.wire import Changed
+from agent.base.api import basic_endpoints
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import Changed
 from agent.doctor.finding import Finding, Level
 
 

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Message, ctl, operands
 from agent.base.errors import Unavailable
-from agent.base.formatting import join_some
-from agent.base.forms import normalize_uid
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import join_some
+from agent.base.text.forms import normalize_uid
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, failed, warning
 from agent.files.file_store import FileStore, PathStatus

@@ -11,12 +11,12 @@ from typing import Literal, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from agent.base.advice import AdviceStep, Message, Text
+from agent.base.api.wire import steps_of
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.base.persistent_state import PersistentState
 from agent.base.state_saver import StateSaver
-from agent.base.wire import steps_of
+from agent.base.text.advice import AdviceStep, Message, Text
 from agent.files import file_log
 from agent.files.file_entries import FileStat, Obstacle, TrashedFile
 from agent.files.file_store import FileStore

@@ -10,8 +10,8 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from agent.base.advice import Command, Message, Text
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Command, Message, Text
+from agent.base.text.formatting import rfc3339
 
 _MIN_TIMESTAMP = datetime(1, 1, 1, tzinfo=UTC).timestamp()
 _MAX_TIMESTAMP = datetime(9999, 12, 31, tzinfo=UTC).timestamp()

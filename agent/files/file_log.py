@@ -14,7 +14,7 @@ from time import monotonic
 
 import structlog
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.paths import escape_non_utf8
 from agent.log.facts import MAX_VALUES, Uncut
 from agent.log.sanitize import escape_controls

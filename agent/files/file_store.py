@@ -8,9 +8,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from agent.base.advice import Command, Text
-from agent.base.disk_usage import DiskUsage
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Command, Text
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.objects.links import StoredObject
 from agent.files.wire import KeptFile

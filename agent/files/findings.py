@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 
-from agent.base.advice import Message, Text, command, ctl, systemctl
-from agent.base.disk_usage import DiskUsage
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_bytes, format_duration, join_some
+from agent.base.text.advice import Message, Text, command, ctl, systemctl
+from agent.base.text.formatting import format_bytes, format_duration, join_some
 from agent.config import LiveConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import OPEN_FILES_CHECK, Finding, FindingAction, as_item, failed, ok, warning

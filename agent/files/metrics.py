@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.config import LiveConfig
 from agent.files.unused.file_service import FileService
-from agent.web.exposition import counter, gauge
+from agent.web.metrics.exposition import counter, gauge
 
 
 async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> AsyncIterator[Metric]:

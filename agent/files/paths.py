@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from itertools import islice
 
-from agent.base.advice import Part
-from agent.base.shell import shell_quote
+from agent.base.text.advice import Part
+from agent.base.text.shell import shell_quote
 
 Links = Mapping[str, Sequence[str]]
 """The symbolic links of the store, by the path to which they lead."""

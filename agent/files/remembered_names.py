@@ -10,9 +10,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from agent.base.advice import Message, command
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Message, command
 from agent.config import LiveConfig
 from agent.config.values import duration
 

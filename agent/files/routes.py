@@ -8,10 +8,10 @@ from contextlib import AbstractContextManager
 
 from msgspec import UNSET
 
-from agent.base.disks import Disks
+from agent.base.api.progress import Progress
+from agent.base.api.wire import QUESTION_HEADER, Changed
+from agent.base.disks.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
-from agent.base.progress import Progress
-from agent.base.wire import QUESTION_HEADER, Changed
 from agent.config import LiveConfig
 from agent.files.batches import sort_in_batches
 from agent.files.file_entries import TrashedFile, format_timestamp
@@ -39,9 +39,9 @@ from agent.files.wire import (
     Totals,
     TrashEntry,
 )
-from agent.web.audit import Audit
-from agent.web.plans import allow_plan_of_files, plan_meta
-from agent.web.request_context import RequestContext, Result, invalid_field
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, invalid_field
+from agent.web.request.plans import allow_plan_of_files, plan_meta
 from agent.web.router import SCOPE, Route, RouteAccess
 
 ListRollbackNeeds = Callable[[], Awaitable[Sequence[RollbackNeed]]]

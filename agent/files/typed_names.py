@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePosixPath
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 
 
 def store_paths(root: Path) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.file_entries import FileStat
 from agent.files.objects.links import NOUNS, Link, label
 from agent.records.record import Kind

@@ -6,11 +6,11 @@ from typing import Literal, NotRequired, TypedDict
 
 from msgspec import UNSET, Struct, UnsetType
 
-from agent.base import basic_endpoints
-from agent.base.advice import AdviceStep, Message, Text
-from agent.base.endpoint import Endpoint
-from agent.base.progress import Progress
-from agent.base.wire import Changed, steps_of
+from agent.base.api import basic_endpoints
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.progress import Progress
+from agent.base.api.wire import Changed, steps_of
+from agent.base.text.advice import AdviceStep, Message, Text
 
 
 class StoredFile(Struct, frozen=True):

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Worded
-from agent.base.durable_files import write_atomically
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Worded
 from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers
 

@@ -6,11 +6,11 @@ import contextlib
 from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
 
-from agent.base.addresses import expiring_addresses
-from agent.base.advice import Message, command, ctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_duration, rfc3339
+from agent.base.host.addresses import expiring_addresses
+from agent.base.text.advice import Message, command, ctl
+from agent.base.text.formatting import format_duration, rfc3339
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
 from agent.doctor.wire import CertificateLine

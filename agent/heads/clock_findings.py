@@ -9,10 +9,10 @@ from statistics import median
 
 from msgspec import Struct
 
-from agent.base.advice import Message, command
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError
-from agent.base.formatting import format_duration
+from agent.base.text.advice import Message, command
+from agent.base.text.formatting import format_duration
 from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, head_name, ok, warning
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.peers.client import HttpPeerClient

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.base.advice import Message, ctl
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, ctl
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus
 
 TWO_HEADS_MESSAGE = Message(

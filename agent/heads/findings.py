@@ -14,13 +14,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent import __version__
-from agent.base import advice
-from agent.base.advice import Message, Text, command, ctl, moment, systemctl
-from agent.base.dns import is_address, start_lookup
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
-from agent.base.shell import shell_quote
+from agent.base.text import advice
+from agent.base.text.advice import Message, Text, command, ctl, moment, systemctl
+from agent.base.text.formatting import rfc3339
+from agent.base.text.shell import shell_quote
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -35,6 +34,7 @@ from agent.heartbeat.firewall_check import FirewallCheck
 from agent.heartbeat.message import PROTOCOL
 from agent.heartbeat.planned_stops import PlannedStop, PlannedStops
 from agent.peers.client import HttpPeerClient
+from agent.peers.dns import is_address, start_lookup
 from agent.peers.head_registry import NO_RECORD_ADVICE
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.peers.pinned_ca_client import PinnedCaClient

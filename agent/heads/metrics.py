@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import Metric
 from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState, QuorumState
 from agent.tls.cluster_members import ClusterMembers
-from agent.web.exposition import call_or_none, gauge
+from agent.web.metrics.exposition import call_or_none, gauge
 
 MAX_DESCRIPTION_LENGTH = 64
 

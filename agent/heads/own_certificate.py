@@ -12,13 +12,13 @@ from urllib.parse import urlsplit
 import structlog
 
 from agent import __version__
-from agent.base.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
-from agent.base.advice import Message, Worded
-from agent.base.dns import start_lookup
 from agent.base.errors import AgentError, Unavailable
+from agent.base.host.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
+from agent.base.text.advice import Message, Worded
 from agent.config import Config
 from agent.config.auto_file import HEAD_UID, SSH_KEY
 from agent.feature import Runtime
+from agent.peers.dns import start_lookup
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.certificate_renewer import CertificateRenewer
 from agent.tls.cluster_members import Head

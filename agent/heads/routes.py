@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from agent.base.endpoint import Endpoint
-from agent.base.wire import Changed
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import Changed
 from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.heads.service import HeadService
@@ -26,9 +26,9 @@ from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.record import Record
 from agent.records.record_schema import Body, Guard, allow_change
-from agent.web.audit import Audit
-from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE, snapshot_stream
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.

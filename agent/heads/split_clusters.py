@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from agent.base.errors import AgentError
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind

@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from agent.base import advice
-from agent.base.advice import Message, Text
+from agent.base.text import advice
+from agent.base.text.advice import Message, Text
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import quorum_size
 from agent.heads.wire import StopCheck, StopObstacle

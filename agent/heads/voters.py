@@ -7,8 +7,8 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
-from agent.base import advice
-from agent.base.advice import Message, Text
+from agent.base.text import advice
+from agent.base.text.advice import Message, Text
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.tls.cluster_members import Head
 

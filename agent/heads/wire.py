@@ -6,10 +6,10 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from agent.base import basic_endpoints
-from agent.base.advice import AdviceStep, Text
-from agent.base.endpoint import Endpoint
-from agent.base.wire import Changed, OpenEnum, steps_of
+from agent.base.api import basic_endpoints
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import Changed, OpenEnum, steps_of
+from agent.base.text.advice import AdviceStep, Text
 from agent.heads.sole_files import SoleFiles, SoleFilesMeta
 from agent.peers.head_status import HeadState, QuorumState
 from agent.tokens.wire import EndingTokensMeta

@@ -9,9 +9,9 @@ from uuid import uuid4
 import structlog
 
 from agent import __version__
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.heartbeat.message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.base.advice import Message, command
+from agent.base.text.advice import Message, command
 from agent.config.system_files import AGENT_UNIT
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, head_name, warning

@@ -6,8 +6,8 @@ import asyncio
 
 import structlog
 
-from agent.base.advice import Message, Worded, ctl
 from agent.base.errors import AgentError
+from agent.base.text.advice import Message, Worded, ctl
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import HeadState

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 import msgspec
 from msgspec import Struct
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState, Timestamp
 from agent.base.state_saver import StateSaver

@@ -8,8 +8,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import BadRequest
-from agent.base.json_codec import JSON_ERRORS
 
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""

@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric
 from agent.heartbeat.losses import LossHistory
 from agent.heartbeat.planned_stops import PlannedStops
 from agent.heartbeat.service import HeartbeatService
-from agent.web.exposition import gauge, histogram
+from agent.web.metrics.exposition import gauge, histogram
 
 
 async def heartbeat_metrics(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.losses import LossHistory

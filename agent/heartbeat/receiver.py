@@ -11,9 +11,9 @@ from functools import partial
 import structlog
 from aiohttp import WebSocketError, WSMsgType, web
 
-from agent.base.advice import Message, Worded, systemctl
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
-from agent.base.outage import RepeatedRefusals
+from agent.base.jobs.outage import RepeatedRefusals
+from agent.base.text.advice import Message, Worded, systemctl
 from agent.config import LiveConfig
 from agent.heartbeat.channel import MAX_MESSAGE_BYTES, NO_UPGRADE, AcceptFallback, Channel
 from agent.heartbeat.message import PROTOCOL, HeartbeatMessage, decode

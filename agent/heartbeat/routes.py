@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.heartbeat.channel import HEARTBEAT_PATH
 from agent.heartbeat.receiver import HeartbeatConnections
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

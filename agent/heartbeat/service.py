@@ -10,12 +10,12 @@ from typing import NoReturn, Protocol
 
 import structlog
 
-from agent.base.advice import Message, Worded, systemctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.histogram import Histogram
-from agent.base.loops import Loops, run_forever, seconds_until_next
-from agent.base.outage import Outage
+from agent.base.jobs.loops import Loops, run_forever, seconds_until_next
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Message, Worded, systemctl
 from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, encode

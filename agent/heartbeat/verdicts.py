@@ -11,7 +11,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import MAX_AGE

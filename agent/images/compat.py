@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 
-from agent.base.advice import Message, head
 from agent.base.errors import Conflict, Unavailable
+from agent.base.text.advice import Message, head
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body
 from agent.records.record_store import RecordStore

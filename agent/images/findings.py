@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.base.advice import Message, ctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import join_some
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import warning
 from agent.files.file_kinds import OTHER_KIND

@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import Metric
 from agent.images.usage.store_usage import StoreUsageMeter
 from agent.images.usage.watch import ImageWatch
 from agent.images.wire import Share, StoreUsage
-from agent.web.exposition import gauge
+from agent.web.metrics.exposition import gauge
 
 
 async def image_metrics(watch: ImageWatch, meter: StoreUsageMeter) -> AsyncIterator[Metric]:

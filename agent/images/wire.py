@@ -6,8 +6,8 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import UNSET, Struct, UnsetType
 
-from agent.base.advice import AdviceStep
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
+from agent.base.text.advice import AdviceStep
 from agent.files.wire import RollbackNeed, UnaskedHead
 
 Source = Literal["agent", "platform"]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from agent.base.advice import Message, Part, Worded
+from agent.base.text.advice import Message, Part, Worded
 from agent.log.sanitize import escape_controls, mask_secrets
 
 MAX_VALUE_LENGTH = 2048

@@ -11,7 +11,7 @@ from datetime import datetime
 from functools import cache
 from pathlib import Path
 
-from agent.base.forms import parse_duration
+from agent.base.text.forms import parse_duration
 
 DEFAULT_LINES = "100"
 _PROBE_TIMEOUT = 30.0

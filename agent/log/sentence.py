@@ -29,8 +29,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from agent.base.advice import CTL, Command, Message, Part, Worded, trim
-from agent.base.formatting import format_bytes, format_duration, join_some
+from agent.base.text.advice import CTL, Command, Message, Part, Worded, trim
+from agent.base.text.formatting import format_bytes, format_duration, join_some
 from agent.log.facts import FILENAME_FACTS, MAX_VALUES, Uncut
 from agent.log.head_names import HEAD_NAMES
 

@@ -16,8 +16,8 @@ from typing import Any, ParamSpec, TypeVar
 import structlog
 from typing_extensions import override
 
-from agent.base.advice import Command, Worded
 from agent.base.probe import Probe
+from agent.base.text.advice import Command, Worded
 from agent.log import journald
 from agent.log.facts import WORDING, sanitize_facts
 from agent.log.head_names import HEAD_NAMES

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import structlog
 
-from agent.base.head_names import name_heads
+from agent.base.text.head_names import name_heads
 from agent.log.head_names import HEAD_NAMES
 from agent.peers.head_record import KEY_FIELDS
 from agent.records.record import Record

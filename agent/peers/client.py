@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 from typing_extensions import override
 
-from agent.base import advice
-from agent.base.advice import Message
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import NotFound, Unavailable
+from agent.base.text import advice
+from agent.base.text.advice import Message
 from agent.config import LiveConfig
 from agent.peers.http import STREAM_BUFFER, client_session, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse

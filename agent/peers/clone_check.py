@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from agent.base.addresses import own_addresses
-from agent.base.advice import Message, command, head
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict, Unavailable
+from agent.base.host.addresses import own_addresses
+from agent.base.text.advice import Message, command, head
 from agent.peers.http import client_session, send_request
 from agent.tls.client_contexts import member_context
 from agent.tls.cluster_members import Head

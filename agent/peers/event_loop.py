@@ -11,7 +11,7 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.base.dns import is_address, start_lookup
+from agent.peers.dns import is_address, start_lookup
 
 DNS_TIMEOUT = 0.25
 """Seconds that DNS has for the name of a head. A request to the database has one second."""

@@ -11,7 +11,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from agent.base.checksums import parse_sha256
 from agent.base.errors import Forbidden
-from agent.base.forms import UID_PATTERN, normalize_url
+from agent.base.text.forms import UID_PATTERN, normalize_url
 from agent.peers.head_status import HeadStatus
 from agent.records.record import Kind
 from agent.records.record_schema import Body, RecordSchema

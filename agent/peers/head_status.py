@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from agent.base.wire import OpenEnum
+from agent.base.api.wire import OpenEnum
 from agent.tls.cluster_members import ClusterMembers, Head
 
 

@@ -12,9 +12,9 @@ from typing import Any
 import aiohttp
 import msgspec
 
-from agent.base.advice import Message, Text
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message, Text
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
 from agent.tls.client_contexts import server_name

@@ -9,8 +9,8 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
-from agent.base.advice import Message, read_steps
-from agent.base.remote_advice import direct_fields
+from agent.base.text.advice import Message, read_steps
+from agent.base.text.remote_advice import direct_fields
 
 MAX_RESPONSE_BYTES, MAX_LIST_RESPONSE_BYTES = 4 * 2**20, 64 * 2**20
 """The most bytes that are read of a response: the default, and the value for lists of files."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
 from agent.peers.http import client_session, send_request
 from agent.peers.messages import PeerResponse

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Message, command, ctl, systemctl
-from agent.base.disk_usage import read_disk_usage
-from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.disks.durable_files import fsync_path, write_atomically
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_bytes, rfc3339
+from agent.base.text.advice import Message, command, ctl, systemctl
+from agent.base.text.formatting import format_bytes, rfc3339
 from agent.log.setup import CALLER
 from agent.records.wire import Backup
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sized
 
 from agent.base.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed
-from agent.base.formatting import format_bytes
+from agent.base.text.formatting import format_bytes
 from agent.records.record import OBJECT_KINDS
 from agent.records.record_store import ABSENT, Change, Delete, Put
 

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import AsyncIterator
 from time import monotonic
 
-from agent.base.advice import Text
 from agent.base.errors import Unavailable, WritesPaused
 from agent.base.histogram import Histogram
+from agent.base.text.advice import Text
 
 DURATION_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
 """Seconds."""

@@ -15,11 +15,11 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message, Worded, ctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.base.exclusion import Claim, Exclusion
-from agent.base.formatting import rfc3339
+from agent.base.jobs.exclusion import Claim, Exclusion
+from agent.base.text.advice import Message, Worded, ctl
+from agent.base.text.formatting import rfc3339
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 from uuid import uuid4
 
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid

@@ -13,8 +13,8 @@ from msgspec import Struct
 from msgspec.structs import FieldInfo
 
 from agent.base.errors import FieldError, InvalidValue
-from agent.base.formatting import join_some
-from agent.base.forms import UID_PATTERN, normalize_uid
+from agent.base.text.formatting import join_some
+from agent.base.text.forms import UID_PATTERN, normalize_uid
 from agent.records.record import Kind, Record
 from agent.records.record_store import RecordStore
 

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeVar
 import msgspec
 from msgspec import Struct
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.records.record import Kind, Record
 
 SQLITE: Final = "sqlite"

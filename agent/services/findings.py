@@ -8,8 +8,8 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import partial
 
-from agent.base.advice import Message, ctl
-from agent.base.service_names import full_name, short_name, unique_names
+from agent.base.text.advice import Message, ctl
+from agent.base.text.service_names import full_name, short_name, unique_names
 from agent.config import LiveConfig, ServicesConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, make_service_action, ok, reword, warning

@@ -6,14 +6,14 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
-from agent.base.service_names import short_name
+from agent.base.text.service_names import short_name
 from agent.services.health.checker import HealthChecker
 from agent.services.restart.restarter import RestartCount
 from agent.services.state.problems import HEALTH_CHECK_FAILED
 from agent.services.state.unit_status import is_enabled, is_up
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceState
-from agent.web.exposition import counter, gauge
+from agent.web.metrics.exposition import counter, gauge
 
 
 async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> AsyncIterator[Metric]:

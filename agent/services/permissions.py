@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.base.disks import Disks
-from agent.base.service_names import full_name
+from agent.base.disks.disks import Disks
+from agent.base.text.service_names import full_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
 from agent.config.system_files import AGENT_UNIT, read_allowed_units

@@ -7,10 +7,10 @@ from datetime import datetime
 
 import msgspec
 
+from agent.base.api.wire import Changed, steps_of
 from agent.base.errors import DependencyFailed, Forbidden, InvalidValue, TimedOut
-from agent.base.formatting import join_some
-from agent.base.forms import split_list
-from agent.base.wire import Changed, steps_of
+from agent.base.text.formatting import join_some
+from agent.base.text.forms import split_list
 from agent.config.values import duration
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
 from agent.log.sentence import format_caller
@@ -36,9 +36,9 @@ from agent.services.wire import (
     ServiceResult,
 )
 from agent.systemd.units import Unit
-from agent.web.audit import Audit
-from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
-from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 PAUSE_DURATION = duration(1, 31 * 86400)

@@ -12,13 +12,13 @@ from typing import Any
 import msgspec
 import structlog
 
-from agent.base.advice import Message, Text, Worded
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError
-from agent.base.loops import Loops, run_forever
+from agent.base.jobs.loops import Loops, run_forever
 from agent.base.persistent_state import PersistentState
-from agent.base.service_names import full_name, short_name
+from agent.base.text.advice import Message, Text, Worded
+from agent.base.text.service_names import full_name, short_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
 from agent.services.actions import own_unit

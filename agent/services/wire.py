@@ -6,9 +6,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from agent.base.advice import AdviceStep, Command, Message
-from agent.base.endpoint import Endpoint
-from agent.base.wire import Changed, OpenEnum
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import Changed, OpenEnum
+from agent.base.text.advice import AdviceStep, Command, Message
 from agent.doctor.finding import Level
 
 

@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from agent.base.advice import Message, ctl
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.base.names import ETCD_COPY_UNIT
+from agent.base.host.names import ETCD_COPY_UNIT
+from agent.base.text.advice import Message, ctl
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
 from agent.systemd.units import ACTIVE_STATES, JobType, Unit, UnitMasked
 

@@ -8,8 +8,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.base.advice import Message
 from agent.base.errors import Forbidden
+from agent.base.text.advice import Message
 from agent.config.mode import SystemdAccess
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.unit_manager import SystemdUnitManager

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.systemd.dbus_interface import CLD_EXITED, format_exit
 from agent.systemd.proxy import REQUIREMENTS, SystemdProxy
 from agent.systemd.units import ACTIVE_STATES, CLEAN_EXIT, Enablement, UnitDetails

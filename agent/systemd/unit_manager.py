@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from agent.base.advice import Message, systemctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
+from agent.base.text.advice import Message, systemctl
 from agent.systemd import unit_details
 from agent.systemd.bus import BusError
 from agent.systemd.dbus_interface import (

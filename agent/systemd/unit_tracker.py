@@ -12,9 +12,9 @@ from typing import Any, TypeVar
 
 import structlog
 
-from agent.base.advice import Message
-from agent.base.distribution import local_bindings_command
-from agent.base.versions import describe_unsupported
+from agent.base.host.distribution import local_bindings_command
+from agent.base.host.versions import describe_unsupported
+from agent.base.text.advice import Message
 from agent.systemd.bus import IMPORT_ERROR, NO_REPLY, BusConnection, BusError, GLibThread
 from agent.systemd.dbus_interface import (
     DBUS_NAME,

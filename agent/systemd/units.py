@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
-from agent.base.advice import Text
 from agent.base.errors import DependencyFailed
+from agent.base.text.advice import Text
 
 ENABLED_STATES = frozenset({"enabled", "enabled-runtime"})
 """Unit file states in which a unit starts at boot (is-enabled in systemctl(1))."""

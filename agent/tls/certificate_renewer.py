@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from agent.base.addresses import reachable_addresses
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.loops import Loop, Loops, Pause, seconds_until_next
+from agent.base.host.addresses import reachable_addresses
+from agent.base.jobs.loops import Loop, Loops, Pause, seconds_until_next
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import IdentityFiles
 

@@ -12,8 +12,8 @@ from datetime import datetime
 
 from typing_extensions import override
 
-from agent.base.advice import Text
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Text
 from agent.tls.cluster_members import Head
 from agent.tls.context_cache import trust_cas
 from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity

@@ -10,8 +10,8 @@ from enum import Enum, auto
 
 import aiohttp
 
-from agent.base.advice import Message, Text
 from agent.base.errors import CONNECT_TIMEOUT_GUESS
+from agent.base.text.advice import Message, Text
 from agent.tls.client_contexts import WrongCertificate
 
 CLIENT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)

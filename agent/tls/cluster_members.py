@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from agent.base.head_names import name_heads
+from agent.base.text.head_names import name_heads
 
 
 class Head(Struct, frozen=True, omit_defaults=True):

@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec import Struct
 
-from agent.base.advice import Message, Worded, ctl
-from agent.base.durable_files import write_atomically
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, Worded, ctl
 from agent.config.auto_file import mark_foreign_backup
 from agent.config.loader import UID_FILE, saved_uid
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate

@@ -8,8 +8,8 @@ import structlog
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from agent.base.advice import Message
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
 from agent.tls.certificate_authority import CertificateAndKey
 

@@ -13,10 +13,10 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from agent.base import advice
-from agent.base.advice import Command, Message, Text, command
 from agent.base.errors import Forbidden
-from agent.base.forms import UID_PATTERN
+from agent.base.text import advice
+from agent.base.text.advice import Command, Message, Text, command
+from agent.base.text.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.peer_certificate import PeerCertificate, ValidityPeriod
 

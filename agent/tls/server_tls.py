@@ -14,9 +14,9 @@ from time import monotonic
 import structlog
 from typing_extensions import override
 
-from agent.base.advice import Worded
 from agent.base.errors import AgentError, Unavailable
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Worded
 from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.context_cache import ContextCache, trust_cas

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import structlog
 from cryptography import x509
 
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
 from agent.config import LiveConfig
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 

@@ -12,7 +12,7 @@ from agent.tokens.findings import token_checks
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.routes import routes
 from agent.tokens.store import TokenStore
-from agent.web.token_claims import VerifyToken
+from agent.web.request.token_claims import VerifyToken
 
 
 class Tokens(Feature, frozen=True, kw_only=True):

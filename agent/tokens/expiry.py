@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from agent.base.advice import Message, ctl, moment, operands
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, ctl, moment, operands
+from agent.base.text.formatting import rfc3339
 from agent.doctor.finding import Finding, warning
 from agent.tls.cluster_members import ClusterMembers
-from agent.web.token_claims import Claims, VerifyToken, replacement_command
+from agent.web.request.token_claims import Claims, VerifyToken, replacement_command
 
 LONG_LIFESPAN = timedelta(days=30)
 """Whoever makes a shorter token is expected to renew it routinely."""

@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from agent.base.advice import Message, systemctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.installation import DOCUMENTS
+from agent.base.host.installation import DOCUMENTS
+from agent.base.text.advice import Message, systemctl
 from agent.config import Config, LiveConfig
 from agent.config.auto_file import SSH_KEY
 from agent.config.system_files import AGENT_UNIT

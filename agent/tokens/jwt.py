@@ -11,13 +11,13 @@ from typing import Any
 import jwt
 from jwt.types import Options
 
-from agent.base.advice import Message, ctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict, Unauthorized
+from agent.base.text.advice import Message, ctl
 from agent.tls.cluster_members import ClusterMembers
 from agent.tokens.ssh_keys import SigningKey, UnusableKey, load_signing_key, parse_verification_key
-from agent.web.token_claims import (
+from agent.web.request.token_claims import (
     MAX_TOKEN_BYTES,
     Claims,
     IssuedToken,

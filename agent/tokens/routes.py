@@ -8,17 +8,17 @@ from datetime import timedelta
 
 import structlog
 
-from agent.base.formatting import rfc3339
-from agent.base.wire import Changed
+from agent.base.api.wire import Changed
+from agent.base.text.formatting import rfc3339
 from agent.config.values import duration
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenStore
 from agent.tokens.token_id import read_token_id
 from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, Token, TokenRecord
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, invalid_field, parse_duration
+from agent.web.request.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
 
 log = structlog.get_logger()
 

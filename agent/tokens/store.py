@@ -8,10 +8,10 @@ from datetime import datetime
 import msgspec
 import structlog
 
-from agent.base.advice import Message, ctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import rfc3339
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.membership_state import MembershipState
 from agent.records.record import Kind, Record
@@ -19,7 +19,7 @@ from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 from agent.tokens.token_id import TOKEN_ID
 from agent.tokens.wire import TokenRecord
-from agent.web.token_claims import JOIN_PERMISSION, Claims
+from agent.web.request.token_claims import JOIN_PERMISSION, Claims
 
 log = structlog.get_logger()
 

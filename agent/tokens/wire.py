@@ -6,8 +6,8 @@ from typing import Annotated, Any, TypedDict
 
 from msgspec import Meta, Struct
 
-from agent.base.endpoint import Endpoint
-from agent.base.wire import Changed
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import Changed
 
 
 class TokenRequest(Struct, frozen=True, forbid_unknown_fields=True):

@@ -1,1 +1,1 @@
-"""The HTTP server: authorization, the envelope, streams, OpenAPI."""
+"""The HTTP server. `application.py` passes a request through `middlewares.py` to a route of `router.py`."""

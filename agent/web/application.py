@@ -9,25 +9,25 @@ import structlog
 from aiohttp import web
 
 from agent.base import errors
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.config import LiveConfig
 from agent.log.setup import REQUEST_ID
 from agent.web import middlewares
-from agent.web.authorization import Authorizer
-from agent.web.cluster_access import ClusterAccess
-from agent.web.cluster_scope import answer_in_scope
-from agent.web.connection_limits import ConnectionLimits
-from agent.web.envelope import error_response, internal_error_response, success_response
-from agent.web.event_streams import EventStreams
-from agent.web.forwarding import OUTCOME_HEADER, format_outcome, forward
-from agent.web.http_metrics import HttpMetrics
+from agent.web.access.authorization import Authorizer
+from agent.web.access.request_checks import EXPECT_REFUSED
+from agent.web.access.request_log import RequestLogger
+from agent.web.cluster.access import ClusterAccess
+from agent.web.cluster.forwarding import OUTCOME_HEADER, format_outcome, forward
+from agent.web.cluster.scope import answer_in_scope
+from agent.web.connections.event_streams import EventStreams
+from agent.web.connections.limits import ConnectionLimits
+from agent.web.connections.transfers import OpenTransfers
+from agent.web.metrics.counters import HttpMetrics
 from agent.web.middlewares import AFTER_RESPONSE, CALLER, LOG_ENTRY, REAUTHORIZE, ROUTE
-from agent.web.request_checks import EXPECT_REFUSED
-from agent.web.request_context import RequestContext, Result
-from agent.web.request_ids import RequestIds
-from agent.web.request_log import RequestLogger
+from agent.web.request.context import RequestContext, Result
+from agent.web.request.ids import RequestIds
+from agent.web.response.envelope import error_response, internal_error_response, success_response
 from agent.web.router import SCOPE, Route, add_routes
-from agent.web.transfers import OpenTransfers
 
 log = structlog.get_logger()
 

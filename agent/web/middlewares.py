@@ -10,19 +10,19 @@ from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from agent.base import errors
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.config import LiveConfig
-from agent.web.authorization import Authorizer
-from agent.web.cluster_access import ClusterAccess
-from agent.web.connections import HttpConnection
-from agent.web.dev_refusals import adapt_error, advise_socket
-from agent.web.envelope import error_response, internal_error_response, success_response
-from agent.web.http_metrics import HttpMetrics
-from agent.web.ignored_bodies import check_means_all
-from agent.web.request_checks import check_cross_site, check_expectation, check_http_version, check_query
-from agent.web.request_context import Caller, Result, read_body
-from agent.web.request_ids import RequestIds
-from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
+from agent.web.access.authorization import Authorizer
+from agent.web.access.dev_refusals import adapt_error, advise_socket
+from agent.web.access.ignored_bodies import check_means_all
+from agent.web.access.request_checks import check_cross_site, check_expectation, check_http_version, check_query
+from agent.web.access.request_log import DENIED_STATUSES, RequestLog, RequestLogger
+from agent.web.cluster.access import ClusterAccess
+from agent.web.connections.connection import HttpConnection
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.context import Caller, Result, read_body
+from agent.web.request.ids import RequestIds
+from agent.web.response.envelope import error_response, internal_error_response, success_response
 from agent.web.router import Route, RouteAccess, RouteMap, find_route
 
 # Passed inwards, to later middlewares and to the handler.

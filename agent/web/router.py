@@ -10,16 +10,16 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from aiohttp import web
 
-from agent.base.endpoint import Data, Endpoint
+from agent.base.api.endpoint import Data, Endpoint
 from agent.base.errors import MethodNotAllowed, NotFound
-from agent.web.audit import Audit
-from agent.web.event_streams import EVENT_STREAM_TYPE
-from agent.web.request_context import RequestContext, Result
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 
 API_PREFIX = "/api/v1"
 """The canonical prefix. The same routes answer without it, as the specification prints them."""
 SCOPE = "scope"
-"""A route with this query parameter can answer for all heads (`agent.web.cluster_scope`)."""
+"""A route with this query parameter can answer for all heads (`agent.web.cluster.scope`)."""
 
 Handler = Callable[[RequestContext], Awaitable[Result]]
 P = ParamSpec("P")

@@ -17,14 +17,14 @@ import structlog
 from aiohttp import StreamReader, web
 from aiohttp.http import RawRequestMessage
 
-from agent.base.advice import Message, Worded, ctl
 from agent.base.errors import Unavailable
-from agent.base.unix_socket import call_with_address
+from agent.base.host.unix_socket import call_with_address
+from agent.base.text.advice import Message, Worded, ctl
 from agent.config import Config
 from agent.systemd import sd_daemon
 from agent.web.application import ApiApplication
-from agent.web.connections import HttpConnection
-from agent.web.listener import Listener
+from agent.web.connections.connection import HttpConnection
+from agent.web.connections.listener import Listener
 
 log = structlog.get_logger()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 
 
 class RunningLoops(TypedDict):

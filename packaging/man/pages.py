@@ -18,7 +18,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from agent import __main__ as daemon  # From this checkout, whatever the current directory is.
 from agent import __version__
-from agent.base.argparse_internals import is_subparsers, list_actions
+from agent.base.arguments.argparse_internals import is_subparsers, list_actions
 from agent.config.sections import REPEATED, SECTIONS, keys
 from agent.ctl.cli.command_tree import EXIT_STATUSES, GROUPS, synonyms_of, walk
 from agent.ctl.cli.examples import EXAMPLES

@@ -12,10 +12,10 @@ from typing import cast
 from aiohttp import web
 
 from agent.app.metrics import agent_metrics
-from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.histogram import Histogram
-from agent.base.loops import Loops
+from agent.base.jobs.dependency import Dependency
+from agent.base.jobs.loops import Loops
 from agent.boot.keeper import RoundResult
 from agent.boot.metrics import boot_metrics
 from agent.cluster.etcd_member.metrics import member_metrics
@@ -46,10 +46,10 @@ from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
-from agent.web.connection_limits import ConnectionLimits
-from agent.web.exposition import MetricSource
-from agent.web.http_metrics import HttpMetrics
-from agent.web.metrics import request_metrics
+from agent.web.connections.limits import ConnectionLimits
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.metrics.exposition import MetricSource
+from agent.web.metrics.families import request_metrics
 from tests.support.machine.disks import DISKS
 from tests.support.web.routes import ROUTES
 

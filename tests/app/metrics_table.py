@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from agent.web.exposition import MetricSource, collect_metrics
+from agent.web.metrics.exposition import MetricSource, collect_metrics
 from tests.app.metrics_snapshot import metric_sources
 from tests.support.agents.daemon import ROOT
 from tests.support.web.exposition import RULES, rules

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.app.findings import check_configuration, check_dependency, check_loops
-from agent.base.advice import Message, Text, head
-from agent.base.loops import Loop
+from agent.base.jobs.loops import Loop
+from agent.base.text.advice import Message, Text, head
 from agent.cluster.etcd_member.supervisor import SEE_MEMBER_JOURNAL
 from agent.doctor.finding import Level
 

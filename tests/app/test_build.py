@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clock import StillClock
 

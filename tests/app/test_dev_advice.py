@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from agent.app.dev import dev_mode
-from agent.base.advice import Message, command, ctl, systemctl
-from agent.base.dev_hint import suggest_dev
 from agent.base.errors import MethodNotAllowed
+from agent.base.host.dev_hint import suggest_dev
+from agent.base.text.advice import Message, command, ctl, systemctl
 from agent.config import CONFIG_PATH
 from agent.config.mode import SystemdAccess
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, is_booted
-from agent.web.dev_refusals import adapt_error
+from agent.web.access.dev_refusals import adapt_error
 
 RESTART = "stop the agent, and start it again"
 INSTALL_ETCD = command("apt-get", "install", "etcd-server").then(systemctl("mask", "--now", "etcd"))

@@ -9,11 +9,11 @@ from typing import Any, cast
 
 import pytest
 
-from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
-from agent.web import health_routes as health
-from agent.web.request_context import Caller, RequestContext
+from agent.base.jobs.dependency import Dependency
+from agent.base.jobs.loops import Loops
+from agent.web.request.context import Caller, RequestContext
+from agent.web.routes import health
 from tests.base.skipping_loop import without_waiting
 from tests.support.machine.disks import DISKS
 

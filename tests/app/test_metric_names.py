@@ -9,10 +9,10 @@ import re
 import pytest
 
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.ctl.cli.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
-from agent.web.exposition import collect_metrics, encode_metrics
+from agent.web.metrics.exposition import collect_metrics, encode_metrics
 from tests.app.metrics_snapshot import HEADS, UNITS, all_sources
 from tests.app.metrics_table import DOCUMENT, MetricRow, metrics, update_tables
 from tests.support.agents.daemon import ROOT

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from agent.app.daemon import _run_watchdog
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.config import CheckConfig
 from agent.services.health.probe import HealthProbe
 from tests.support.logs import log_lines

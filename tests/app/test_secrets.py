@@ -9,7 +9,7 @@ import pytest
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.cluster.wire import JoinBody
-from agent.web.token_claims import Claims, IssuedToken
+from agent.web.request.token_claims import Claims, IssuedToken
 
 ATTEMPT = JoinAttempt("hush", {}, {}, "c")
 

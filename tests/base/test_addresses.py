@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.addresses import (
+from agent.base.host.addresses import (
     accepted_connections,
     host_names,
     is_port_taken,
@@ -53,7 +53,7 @@ def test_only_stable_global_addresses_are_reachable() -> None:
 @pytest.mark.root
 def test_the_kernel_tells_which_addresses_expire() -> None:
     add = "ip link set lo up; ip address add fd77::1 dev lo nodad; ip address add fd77::2 dev lo nodad valid_lft 60 "
-    show = "from agent.base.addresses import expiring_addresses; print(*expiring_addresses())"
+    show = "from agent.base.host.addresses import expiring_addresses; print(*expiring_addresses())"
     command = ["unshare", "--net", "sh", "-ec", f'{add} preferred_lft 60; "$0" -c "$1"', sys.executable, show]
     assert subprocess.run(command, check=True, capture_output=True, text=True).stdout == "fd77::2\n"
 

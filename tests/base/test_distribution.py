@@ -5,7 +5,7 @@ import tomllib
 from dataclasses import replace
 from pathlib import Path
 
-from agent.base.distribution import BINDINGS, Interpreter, bindings_command, find_packages
+from agent.base.host.distribution import BINDINGS, Interpreter, bindings_command, find_packages
 
 VENV = Interpreter("/opt/a b/bin/python", "3.12", True, "/opt/a b", sees_system_packages=True, has_pip=True)  # noqa: FBT003
 DEBIAN, RHEL = find_packages(["ubuntu", "debian"]), find_packages(["rocky", "rhel", "centos", "fedora"])

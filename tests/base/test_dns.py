@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from agent.base.dns import start_lookup
+from agent.peers.dns import start_lookup
 from agent.peers.event_loop import EventLoop
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.errors import Conflict
-from agent.base.exclusion import Exclusion
+from agent.base.jobs.exclusion import Exclusion
 
 
 def test_neither_a_refused_nor_an_earlier_operation_releases_a_claim():

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from agent.base import forms
-from agent.base.forms import FormError
-from agent.base.token_file import find_token
+from agent.base.text import forms
+from agent.base.text.forms import FormError
+from agent.base.text.token_file import find_token
 
 UID = "3f2a9c0e5b7d4e1f8a6b2c4d9e0f1a3b"
 JWT = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJyb290IiwiZXhwIjoxfQ.c2ln-bmF0_dXJl"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.base.fsync_meter import MEMORY, FsyncMeter
+from agent.base.disks.fsync_meter import MEMORY, FsyncMeter
 from tests.support.fakes.clock import StillClock
 
 

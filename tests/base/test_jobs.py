@@ -8,8 +8,8 @@ from itertools import pairwise
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
+from agent.base.jobs.monitor import FAILURE_MEMORY, JobFailed, JobMonitor
 from tests.base.skipping_loop import VirtualLoop
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.loops import (
+from agent.base.jobs.loops import (
     Loop,
     Loops,
     Pause,

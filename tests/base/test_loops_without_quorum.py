@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for

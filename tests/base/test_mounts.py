@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.mounts import find_missing_mount, parse_mountinfo
+from agent.base.disks.mounts import find_missing_mount, parse_mountinfo
 
 ROOT = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
 DISK = "30 20 8:17 / /srv/store rw - xfs /dev/sdb1 rw\n"

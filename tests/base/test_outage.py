@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
 
 TIMEOUT = 5.0
 

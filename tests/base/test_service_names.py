@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.service_names import describe_unknown, find_units
+from agent.base.text.service_names import describe_unknown, find_units
 
 _SERVICES = ("clusterware-dhcpd", "clusterware-ofed", "clusterware-w@1", "httpd", "php8.2-fpm", r"mnt\x2da")
 NAMES = {f"{name}.service": f"{name}.service" for name in _SERVICES} | {"clusterware.service": "httpd.service"}

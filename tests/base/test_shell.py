@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from agent.base.shell import shell_quote
+from agent.base.text.shell import shell_quote
 
 
 @pytest.mark.parametrize(

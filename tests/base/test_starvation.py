@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.base.starvation import MEMORY, Starvation, StarvationMeter, ThreadUsage, read_thread_usage
+from agent.base.host.starvation import MEMORY, Starvation, StarvationMeter, ThreadUsage, read_thread_usage
 from tests.support.fakes.clock import StillClock
 
 Period = tuple[float, float, float, int]

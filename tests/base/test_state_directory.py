@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.state_directory import StateDirectory
+from agent.database.state_directory import StateDirectory
 from tests.support.machine.disks import DISKS
 
 NOW = datetime(2026, 11, 24, 12, tzinfo=UTC)

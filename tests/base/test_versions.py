@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.versions import MINIMUM_VERSIONS, describe_unsupported
+from agent.base.host.versions import MINIMUM_VERSIONS, describe_unsupported
 
 ROOT = Path(__file__).parents[2]
 

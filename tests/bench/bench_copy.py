@@ -22,8 +22,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent.base.durable_files import fsync_path
-from agent.base.forms import parse_size
+from agent.base.disks.durable_files import fsync_path
+from agent.base.text.forms import parse_size
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY, rounds
 from tests.support.agents.daemon import ROOT, Daemon, configure, free_port, ready

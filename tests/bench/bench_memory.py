@@ -18,14 +18,14 @@ from aiohttp import ClientTimeout
 
 from agent.tls.client_contexts import unverified_context
 from agent.tls.limits import LARGE_HANDSHAKE_BYTES, MAX_HANDSHAKE_BYTES
-from agent.web.connection_limits import (
+from agent.web.connections.connection import MAX_BYTES_AHEAD
+from agent.web.connections.limits import (
     MAX_CONNECTIONS,
     MAX_HEAD_CONNECTIONS,
     MAX_LARGE_HANDSHAKES,
     MAX_SLOW_CONNECTIONS,
 )
-from agent.web.connections import MAX_BYTES_AHEAD
-from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
+from agent.web.request.context import MAX_CONCURRENT_BODY_BYTES
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY
 from tests.support.agents.daemon import Daemon, configure, ready

@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics

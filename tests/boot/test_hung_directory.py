@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from agent.base.disks import DiskHangs
+from agent.base.disks.disks import DiskHangs
 from agent.boot.findings import check_outcome
 from agent.boot.keeper import DirectoryHangs, RoundResult
 from agent.config import Config, load

@@ -8,8 +8,8 @@ from pathlib import Path
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from agent.base.advice import Text
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Text
 from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager

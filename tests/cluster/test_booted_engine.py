@@ -11,7 +11,7 @@ from uuid import uuid4
 
 import pytest
 
-from agent.base.names import ETCD_COPY_UNIT
+from agent.base.host.names import ETCD_COPY_UNIT
 from agent.config import Config
 from agent.config.sections import StateConfig
 from agent.config.system_files import ETCD_DROP_IN, render

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import AgentError, Conflict
-from agent.base.loops import Pause
+from agent.base.jobs.loops import Pause
 from agent.cluster.ca.rotation import TURN_TIMEOUT, CaRotation
 from agent.cluster.state.ca_files import CaFiles
 from agent.cluster.state.directories import Membership

@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.app.findings import check_loops
-from agent.base.advice import Message, ctl
 from agent.base.errors import Unavailable
-from agent.base.loops import Loop
+from agent.base.jobs.loops import Loop
+from agent.base.text.advice import Message, ctl
 from agent.cluster.findings import DatabaseFacts, check_database, check_members, has_just_returned
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.database.findings import check_backups

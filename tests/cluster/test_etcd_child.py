@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import NotFound, Unavailable
-from agent.base.names import ETCD_COPY_UNIT, ETCD_UNIT
+from agent.base.host.names import ETCD_COPY_UNIT, ETCD_UNIT
 from agent.cluster.etcd_member.child import EtcdChild, spawn_etcd
 from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
 from agent.systemd.units import JobType

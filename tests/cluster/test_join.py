@@ -28,7 +28,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
-from agent.web.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
+from agent.web.request.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.fakes.interleaved_store import InterleavedStore

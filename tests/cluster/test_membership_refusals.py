@@ -28,7 +28,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, ETCD, SQLITE, Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
-from agent.web.token_claims import Claims
+from agent.web.request.token_claims import Claims
 from tests.base.skipping_loop import without_waiting
 from tests.cluster.memory_member import HEADS, MemoryMember, voter
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID

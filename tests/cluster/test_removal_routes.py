@@ -10,7 +10,7 @@ from typing_extensions import override
 
 from agent.heads.wire import RecordSource
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.heads.head_records import HeadRecords, body
 from tests.support.fakes.cluster_members import ME, OTHER, PEER
 from tests.support.web.http import AllowAll, client, served

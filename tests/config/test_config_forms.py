@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from agent.base.forms import FormError
+from agent.base.text.forms import FormError
 from agent.config import ConfigError, LiveConfig, load, reload
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.selinux import is_enabled_or_configured
+from agent.base.host.selinux import is_enabled_or_configured
 from agent.config import ApiConfig, Config, FilesConfig, ServicesConfig, StateConfig
 from agent.config.sections import AuthConfig, EtcdConfig
 from agent.config.system_files import (

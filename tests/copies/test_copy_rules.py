@@ -12,11 +12,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.advice import ctl
 from agent.base.checksums import Checksum
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.base.jobs import JobMonitor
+from agent.base.jobs.monitor import JobMonitor
 from agent.base.state_file import JsonStateFile
+from agent.base.text.advice import ctl
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import RATE
 from agent.copies import jobs

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.advice import Message, ctl
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
+from agent.base.text.advice import Message, ctl
 from agent.compat.finding_ids import compute_former_id
 from agent.copies.holders.findings import HolderFacts, check_holders, holder_checks
 from agent.copies.local.catalog import FileCatalog

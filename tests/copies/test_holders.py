@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.holders.inventory import MAX_FILES, MAX_NAME_BYTES, InventoryAnswer, build_inventory
 from agent.copies.holders.surveyor import MAX_AGE
@@ -20,7 +20,7 @@ from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 from agent.peers.head_status import HeadState
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
 from tests.support.fakes.peers import answers
 from tests.support.machine.disks import DISKS

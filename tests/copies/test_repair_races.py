@@ -14,9 +14,9 @@ import pytest
 from typing_extensions import override
 
 from agent.base.checksums import Checksum
-from agent.base.disks import DiskHangs
+from agent.base.disks.disks import DiskHangs
 from agent.base.errors import Conflict, NotFound
-from agent.base.jobs import JobMonitor
+from agent.base.jobs.monitor import JobMonitor
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import DiskShare
 from agent.copies.fetch.fetcher import Fetcher

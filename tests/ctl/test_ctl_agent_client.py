@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.advice import Command, Message
+from agent.base.text.advice import Command, Message
 from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.running import ROOT, THREE, THREE_HEADS, TWO, acted, ctl, files, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted

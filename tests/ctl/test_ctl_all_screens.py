@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from rich.cells import cell_len
 
-from agent.base.shell import shell_quote
+from agent.base.text.shell import shell_quote
 from agent.ctl.cli.command_tree import walk
 from agent.ctl.cli.parser import build_parser
 from agent.ctl.cli.watch import WATCHABLE

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from agent.base import advice
+from agent.base.text import advice
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject

@@ -10,7 +10,7 @@ from msgspec import to_builtins
 from msgspec.json import encode
 from msgspec.structs import replace
 
-from agent.base import advice
+from agent.base.text import advice
 from agent.ctl.display.errors import ExitStatus
 from agent.files.disk.permission_problems import tree_access_command
 from agent.files.wire import KeptFile, StoredFile, TrashEntry, UnwritableTree

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.head_names import name_heads
+from agent.base.text.head_names import name_heads
 from agent.ctl.client.head_lookup import head_label, select_head
 from agent.ctl.display.errors import CliError
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, head

@@ -6,8 +6,8 @@ import io
 
 import pytest
 
-from agent.base.advice import Message, Text, command, ctl, head, moment
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, Text, command, ctl, head, moment
+from agent.base.text.formatting import format_bytes
 from agent.ctl.display.blocks import Extra, Labelled, Prose, Table, Verbatim, age
 from agent.ctl.display.formats import format_age
 from agent.ctl.display.output import format_result

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.advice import Message, command, ctl
-from agent.base.remote_advice import LOCAL_ONLY, TAKE_HEAD_OPTION, direct_to_head
+from agent.base.text.advice import Message, command, ctl
+from agent.base.text.remote_advice import LOCAL_ONLY, TAKE_HEAD_OPTION, direct_to_head
 from agent.ctl.cli.command_tree import walk
 from agent.ctl.cli.parser import build_parser
 from tests.support.ctl import running as support

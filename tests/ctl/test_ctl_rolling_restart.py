@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from agent.base import advice
+from agent.base.text import advice
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.service_decoding import to_details
 from agent.ctl.commands.services.rolling.readiness import check_restart

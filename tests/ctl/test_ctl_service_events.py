@@ -15,7 +15,7 @@ import pytest
 
 from agent.services.table.events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
-from agent.web.event_streams import EventStreams
+from agent.web.connections.event_streams import EventStreams
 from agent.web.router import Route
 from tests.support.ctl.running import service
 from tests.support.systemd.service_events import supervisor_with

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.cluster.wire import LeaveResult
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.shared.sole_files import describe_sole_files, request_losses

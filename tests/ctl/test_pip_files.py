@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.installation import PACKAGE
+from agent.base.host.installation import PACKAGE
 from agent.config.system_files import SERVICE_UNIT
 from agent.ctl.host.pip_files import CATALOGS, PREFIX, UNITS, render
 

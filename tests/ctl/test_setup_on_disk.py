@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.advice import Message
-from agent.base.installation import DATA
+from agent.base.host.installation import DATA
+from agent.base.text.advice import Message
 from agent.config import StateConfig
 from agent.config.loader import UID_FILE
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT, restart_command

@@ -5,14 +5,14 @@ import sys
 
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from tests.support.agents.daemon import ROOT
 
 MISTAKES = """\
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.api import request
 from agent.database.wire import CLEAN, LIST_BACKUPS, CleanRequest, CleanResult
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 agent = AgentEndpoint("socket")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.database.clean_plan import PlanInput, digest, obsolete_reason, plan_actions
 from agent.database.wire import CleanAction
 from agent.files.file_store import Leftover

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from typing_extensions import override
 
+from agent.base.api.progress import Progress
 from agent.base.errors import Conflict, DependencyFailed, Unavailable
-from agent.base.progress import Progress
 from agent.database.wire import CleanResult
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
 from agent.records.record import Kind

@@ -10,12 +10,12 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.database.wire import FORMAT
 from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.database.database_services import DatabaseServices, uid
 from tests.support.machine.disks import DISKS
 from tests.support.web.http import AllowAll, client, served

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from typing_extensions import override
 
-from agent.base.disks import DiskHangs, Disks
+from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.database.backups import BackupManager
 from agent.database.wire import FORMAT, SavedRecord, SavedRecords

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.__main__ import build_parser, main_dev
-from agent.base.advice import CTL, Command, Message, ctl
+from agent.base.text.advice import CTL, Command, Message, ctl
 from agent.config.mode import Mode, SystemdAccess
 
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from agent.base.errors import AgentError, TimedOut, Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import Level, failed, ok
 from agent.doctor.ignored import IgnoredFindings

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from agent.app.findings import check_dependency
-from agent.base.advice import Worded
+from agent.base.disks.fsync_meter import SlowDisk
 from agent.base.errors import Unavailable
-from agent.base.fsync_meter import SlowDisk
+from agent.base.text.advice import Worded
 from agent.cluster.findings import DatabaseFacts, check_database, check_members
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.doctor.etcd_timeouts import explain_etcd_error, explain_etcd_log_line

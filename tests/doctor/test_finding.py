@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.advice import command, ctl
-from agent.base.formatting import format_bytes, format_duration
+from agent.base.text.advice import command, ctl
+from agent.base.text.formatting import format_bytes, format_duration
 from agent.doctor.finding import failed, ok, redact_paths, sort_findings, warning
 
 FINE, ODD, BAD = (

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.advice import Message, ctl, head
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, ctl, head
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import failed, warning
 from agent.doctor.finding_log import CheckRun, FindingLog

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.base.disk_usage import DiskUsage
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import NotFound, Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, Level, failed, ok, warning
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id, filter_ignored

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import failed
 from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.routes import show_report
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 

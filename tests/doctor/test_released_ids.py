@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 
 from agent.app.findings import check_configuration, check_dependency, check_journal, check_loops, check_static_files
-from agent.base.disk_usage import DiskUsage
-from agent.base.loops import Loop, Loops
+from agent.base.disks.usage import DiskUsage
+from agent.base.jobs.loops import Loop, Loops
 from agent.base.state_file import JsonStateFile
 from agent.cluster.findings import DatabaseFacts, check_database, check_members
 from agent.compat.finding_ids import compute_former_id

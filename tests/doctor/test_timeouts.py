@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from agent.base.advice import Worded, head
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import AgentError, Conflict, TimedOut, Unavailable
-from agent.base.starvation import Starvation, ThreadUsage
+from agent.base.host.starvation import Starvation, ThreadUsage
+from agent.base.text.advice import Worded, head
 from agent.cluster.findings import DatabaseFacts, check_database
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.doctor.disk_findings import silent_disk

@@ -5,7 +5,7 @@ from collections import defaultdict
 
 import pytest
 
-from agent.web.error_codes import ERROR_CODES
+from agent.web.response.error_codes import ERROR_CODES
 from tests.documents.endpoint_page import ENDPOINTS, PAGE, SECTIONS, find_unlisted, read_fields, read_rows
 from tests.support.documents import ROOT
 from tests.support.web.openapi_check import document

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-from agent.base import checksums, token_file
+from agent.base import checksums
+from agent.base.text import token_file
 from agent.cluster.etcd_member.settings import QUOTA_BYTES
 from agent.cluster.join.server import MAX_HEADS
 from agent.config import Config
@@ -40,17 +41,13 @@ from agent.services.health import udp_probes
 from agent.services.journal import streams as journal_streams
 from agent.services.table import selection
 from agent.tokens import routes as tokens
-from agent.web import (
-    connection_limits,
-    connections,
-    event_streams,
-    file_request,
-    file_response,
-    request_context,
-    transfers,
-)
-from agent.web.plans import PLAN_OF_FILES_FACTOR
-from agent.web.token_claims import MAX_TOKEN_BYTES
+from agent.web.connections import connection as connections
+from agent.web.connections import event_streams, transfers
+from agent.web.connections import limits as connection_limits
+from agent.web.request import context as request_context
+from agent.web.request.plans import PLAN_OF_FILES_FACTOR
+from agent.web.request.token_claims import MAX_TOKEN_BYTES
+from agent.web.transfer import file_request, file_response
 from tests.support.documents import ROOT
 
 UNITS = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "hours": 3600, "days": 86400}

@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from agent.base.advice import new_token_command
+from agent.base.text.advice import new_token_command
 from tests.faults.advice import try_command
 from tests.support.agents.local_head import LocalHead
 from tests.support.ctl.running import ROOT
@@ -20,7 +20,7 @@ def list_fixed_commands():
     return {
         (*programs[node.func.id], *(word.value for word in node.args))
         for source in sources
-        if "agent.base.advice" in source
+        if "agent.base.text.advice" in source
         for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.Call) and getattr(node.func, "id", "") in programs
         if all(isinstance(word, ast.Constant) for word in node.args)

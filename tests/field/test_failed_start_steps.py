@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from agent.base.names import ETCD_UNIT, SERVICE_UNIT
+from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
 from tests.support.heads.head import CONFIG, wait_for
 
 pytestmark = pytest.mark.release

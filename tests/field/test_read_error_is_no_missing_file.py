@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.app import dev_directory
-from agent.base import file_presence
+from agent.base.disks import file_presence
 from agent.base.errors import Unavailable
 from agent.cluster.etcd_member.settings import DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
 from agent.cluster.etcd_member.unit import EtcdUnit

@@ -10,7 +10,7 @@ from uuid import UUID
 import pytest
 
 from agent.base.clock import SystemClock
-from agent.base.formatting import join_some
+from agent.base.text.formatting import join_some
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.named_files import list_named_files
 from agent.files.boot_needs import BootNeeds

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.base.disk_usage import DiskUsage
+from agent.base.disks.usage import DiskUsage
 from agent.doctor.finding import Level
 from agent.files.findings import DAY, check_disk, check_platform_token, check_scan, check_trash
 

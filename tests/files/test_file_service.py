@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 import pytest
 from typing_extensions import override
 
+from agent.base.api.progress import Progress
 from agent.base.errors import Conflict, Unavailable
-from agent.base.progress import Progress
 from agent.files.batches import BATCH_SIZE
 from agent.files.file_entries import FileInspection, FileStat, Obstacle
 from agent.records.record import Kind, Record

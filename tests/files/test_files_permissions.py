@@ -13,8 +13,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.base.advice import command
 from agent.base.errors import Unavailable
+from agent.base.text.advice import command
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.findings import check_scan
 from agent.files.references.match.scope import MAX_SMALL_TREE

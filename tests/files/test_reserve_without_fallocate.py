@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.disk_usage import read_disk_usage
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import NoSpace
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.wire import QUESTION_HEADER
+from agent.base.api.wire import QUESTION_HEADER
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.findings import check_trash
 from agent.files.references.walk import MAX_DEPTH

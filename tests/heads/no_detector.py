@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.peers.head_status import ClusterView, ClusterViewSource, HeadState, HeadStatus, quorum_state
 from agent.tls.cluster_members import ClusterMembers
 

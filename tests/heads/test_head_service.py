@@ -13,7 +13,7 @@ from agent.peers.head_status import HeadState, HeadStatus, QuorumState
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.tokens.store import TokenStore
-from agent.web.token_claims import JOIN_PERMISSION, Claims
+from agent.web.request.token_claims import JOIN_PERMISSION, Claims
 from tests.heads.head_records import HeadRecords, body
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
 from tests.support.keys.pki import authority

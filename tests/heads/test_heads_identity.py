@@ -19,7 +19,7 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, QuorumState
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.keys.ssh import pair

@@ -19,7 +19,7 @@ from agent.heartbeat.sender import open_heartbeat
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.web.connections import MAX_BYTES_AHEAD
+from agent.web.connections.connection import MAX_BYTES_AHEAD
 from tests.support.agents.local_head import (
     INTERVAL,
     QUICK,

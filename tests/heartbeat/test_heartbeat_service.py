@@ -13,8 +13,8 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
+from agent.base.text.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.heartbeat.failure_detector import FailureDetector

@@ -30,7 +30,7 @@ from agent.images.content.uploads import UploadService
 from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
-from agent.web.transfers import MAX_TRANSFERS
+from agent.web.connections.transfers import MAX_TRANSFERS
 from tests.support.etcd.members import etcd, open_store
 from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_state import MemoryState

@@ -22,7 +22,7 @@ BY_COMMAND = frozenset({"local_uid", "local_user"})
 INDIRECT = frozenset({"caller", "head_name"})
 """Facts of a sentence that no log call gives."""
 BY_MODULE = {
-    "agent/web/request_log.py": {"name", "unit"},
+    "agent/web/access/request_log.py": {"name", "unit"},
     "agent/log/writer.py": {"unit", "filename", "head_uid", "peer"},
 }
 """Facts that a module passes on: from the handler of a request, and from a suppressed line."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.advice import Message, head
+from agent.base.text.advice import Message, head
 from agent.log.head_names import HEAD_NAMES, MAX_NAMES, HeadNames
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.cluster_members import SOME_KEY

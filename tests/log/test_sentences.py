@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.base.advice import Message, Worded, ctl
+from agent.base.text.advice import Message, Worded, ctl
 from agent.log.facts import MAX_VALUE_LENGTH, Uncut
 from agent.log.head_names import HEAD_NAMES
 from agent.log.journald import build_fields

@@ -14,8 +14,8 @@ import msgspec
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
-from agent.base import advice
-from agent.base.advice import Message, ctl
+from agent.base.text import advice
+from agent.base.text.advice import Message, ctl
 from tests.demo import images
 from tests.demo.throwaway import create_objects, furnish
 from tests.support.heads import Head, Heads

@@ -21,17 +21,17 @@ import pytest
 from cryptography import x509
 from hypothesis import strategies as st
 
-from agent.base import forms
-from agent.base.addresses import host_names
-from agent.base.advice import Message, ctl, read_steps
+from agent.base.api.json_codec import JSON_ERRORS, encode_json
 from agent.base.checksums import parse_checksum, parse_sha256
+from agent.base.disks.mounts import find_missing_mount
 from agent.base.errors import BadRequest, InvalidValue, RangeNotSatisfiable, Unauthorized
-from agent.base.forms import FormError
-from agent.base.json_codec import JSON_ERRORS, encode_json
-from agent.base.mounts import find_missing_mount
+from agent.base.host.addresses import host_names
+from agent.base.host.versions import describe_unsupported
 from agent.base.state_file import JsonStateFile
-from agent.base.token_file import find_token
-from agent.base.versions import describe_unsupported
+from agent.base.text import forms
+from agent.base.text.advice import Message, ctl, read_steps
+from agent.base.text.forms import FormError
+from agent.base.text.token_file import find_token
 from agent.cluster.etcd_member.bolt_file import read_applied_index
 from agent.cluster.etcd_member.raft_log import is_raft_learner
 from agent.cluster.etcd_member.settings import permanent_settings
@@ -67,11 +67,11 @@ from agent.tls.key_checks import check_ca_pem, ssh_fingerprint
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tokens.ssh_keys import UnusableKey, parse_verification_key
 from agent.tokens.token_id import read_token_id
-from agent.web.digests import parse_digests
-from agent.web.file_response import select_range
-from agent.web.forwarding import parse_operator
-from agent.web.request_context import parse_object
-from agent.web.token_claims import read_claims
+from agent.web.cluster.forwarding import parse_operator
+from agent.web.request.context import parse_object
+from agent.web.request.token_claims import read_claims
+from agent.web.transfer.digests import parse_digests
+from agent.web.transfer.file_response import select_range
 from tests.parsers.inputs import binaries, documents, encoded, lines, overwritten, texts, values
 from tests.support.any_input import for_any
 from tests.support.keys.pki import authority

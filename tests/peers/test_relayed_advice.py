@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from agent.base.advice import Message, ctl
+from agent.base.api.json_codec import encode_json
 from agent.base.errors import AgentError
-from agent.base.json_codec import encode_json
+from agent.base.text.advice import Message, ctl
 from agent.cluster.join.client import _decode_answer
 from agent.copies.fetch.sources import _refusal
 from agent.heartbeat.sender import _refusal_error

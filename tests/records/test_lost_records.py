@@ -12,8 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.clock import SystemClock
-from agent.base.environment import Clock
+from agent.base.clock import Clock, SystemClock
 from agent.base.errors import Unavailable
 from agent.records.backup_directory import BackupDirectory
 from agent.records.etcd.cache import Cache, KeyChange

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.disks import DiskHangs
+from agent.base.disks.disks import DiskHangs
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from tests.support.machine.disks import DISKS

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.restart.incidents import Incident, Starter
 from agent.services.state.failure_cause import describe_cause

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.jobs import JobMonitor
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
+from agent.base.jobs.monitor import JobMonitor
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
 from agent.services.findings import service_checks
 from agent.services.health.check_state import CheckState, ProbeResult

@@ -8,7 +8,7 @@ import pytest
 
 from agent.base.errors import Forbidden
 from agent.services.routes import read_journal
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 
 
 async def test_the_address_of_a_head_does_not_open_the_journal() -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.loops import Loop, Loops
+from agent.base.jobs.loops import Loop, Loops
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ActionStatus, ServiceAction

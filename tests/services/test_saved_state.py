@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.actions.request import ActionRequest

@@ -13,7 +13,7 @@ import pytest
 
 from agent.services.table.events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
-from agent.web.event_streams import EventStreams, event_stream
+from agent.web.connections.event_streams import EventStreams, event_stream
 from agent.web.router import Route
 from tests.support.systemd.service_events import supervisor_with
 from tests.support.waiting import wait_for

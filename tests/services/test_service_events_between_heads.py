@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 
 from agent.systemd.units import Unit, UnitChanged, UnitSnapshot
-from agent.web.event_streams import KEEP_ALIVE_INTERVAL
+from agent.web.connections.event_streams import KEEP_ALIVE_INTERVAL
 from tests.heartbeat.test_heartbeat_connections import remove
 from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.waiting import wait_for

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 import pytest
 
 from agent.base.errors import TimedOut
-from agent.base.jobs import JobFailed
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
+from agent.base.jobs.monitor import JobFailed
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager

@@ -13,14 +13,14 @@ import aiohttp
 import msgspec
 import pytest
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
 from agent.services import routes as services
 from agent.services.supervisor import Supervisor
 from agent.services.table.units import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
-from agent.web.request_context import Caller
+from agent.web.request.context import Caller
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS

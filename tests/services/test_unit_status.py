@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.base.service_names import full_name, short_name
+from agent.base.text.service_names import full_name, short_name
 from agent.services.state.advice import advise_start
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from agent.base.loops import seconds_until_next
+from agent.base.jobs.loops import seconds_until_next
 from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage

@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from agent.base.errors import DependencyFailed, Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.tls.certificate_renewer import CertificateRenewer
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from agent.base.errors import Unauthorized
 from agent.tls.cluster_members import ClusterMembers
 from agent.tokens.jwt import JwtVerifier
-from agent.web.token_claims import MAX_TOKEN_BYTES, Claims
+from agent.web.request.token_claims import MAX_TOKEN_BYTES, Claims
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, UNKNOWN_UID, head, members
 from tests.support.keys.ssh import pair, segment, signed
 

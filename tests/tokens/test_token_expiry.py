@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.ctl.display.formats import format_age
 from agent.tokens.expiry import ExpiryWatch
-from agent.web.token_claims import RejectedToken, advise_new_token, read_claims
+from agent.web.request.token_claims import RejectedToken, advise_new_token, read_claims
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clock import StillClock
 from tests.tokens.test_refusal_advice import list_images

@@ -13,7 +13,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tokens.store import KEPT_RECORDS, TokenStore
 from agent.tokens.wire import TokenRecord
-from agent.web.token_claims import JOIN_PERMISSION, Claims
+from agent.web.request.token_claims import JOIN_PERMISSION, Claims
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, PEER
 from tests.support.fakes.interleaved_store import InterleavedStore

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.base.names import ETCD_UNIT, SERVICE_UNIT
+from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
 from tests.journey.page import Page
 from tests.support.documents import ROOT
 from tests.support.heads.head import AUTO_CONFIG, SOCKET

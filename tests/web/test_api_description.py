@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.web.openapi import cached_document
+from agent.web.routes.openapi import cached_document
 from tests.support.agents.daemon import ROOT, UID, Daemon, configure, started
 from tests.support.ctl.running import ctl
 from tests.support.systemd.fake_systemd import FakeSystemd

@@ -16,14 +16,14 @@ import pytest
 
 from agent.tls.client_contexts import unverified_context
 from agent.tls.limits import BUFFER_BYTES
-from agent.web.connection_limits import (
+from agent.web.connections.connection import MAX_BYTES_AHEAD
+from agent.web.connections.limits import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_ORIGIN,
     MAX_LARGE_HANDSHAKES,
     MAX_SLOW_CONNECTIONS,
 )
-from agent.web.connections import MAX_BYTES_AHEAD
-from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
+from agent.web.request.context import MAX_CONCURRENT_BODY_BYTES
 from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.waiting import eventually, wait_for
 from tests.web.hostile import exchange, request, taken_apart

@@ -13,9 +13,9 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import pytest
 
-from agent.web.openapi import cached_document
-from agent.web.request_context import BODY_TIMEOUT
+from agent.web.request.context import BODY_TIMEOUT
 from agent.web.router import Route
+from agent.web.routes.openapi import cached_document
 from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.web.routes import ROUTES
 from tests.web.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart

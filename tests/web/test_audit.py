@@ -15,15 +15,15 @@ from typing import Any
 import aiohttp
 import pytest
 
+from agent.base.api.endpoint import Endpoint
 from agent.base.clock import SystemClock
-from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, Unavailable
 from agent.log.journald import build_fields
 from agent.log.setup import CALLER
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.token_id import read_token_id
-from agent.web.request_context import RequestContext, Result
-from agent.web.request_log import UserNames
+from agent.web.access.request_log import UserNames
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.fakes.cluster_members import OTHER

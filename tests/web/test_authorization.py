@@ -15,15 +15,15 @@ import pytest
 from aiohttp import web
 from multidict import CIMultiDict
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import AccessConfig as AccessConfig
 from agent.config import Config, LiveConfig
 from agent.config.compat import RetiredKeys
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tokens.jwt import JwtVerifier
-from agent.web.authorization import Authorizer
-from agent.web.request_context import RequestContext, Result
+from agent.web.access.authorization import Authorizer
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import CLUSTER, ME, PEER, Roster, head, members

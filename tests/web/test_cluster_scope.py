@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.peers.messages import PeerResponse
-from agent.web.cluster_scope import answer_in_scope
-from agent.web.request_context import Caller, Result
+from agent.web.cluster.scope import answer_in_scope
+from agent.web.request.context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
 from tests.support.keys.ssh import pair

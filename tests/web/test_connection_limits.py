@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.web.connection_limits import MAX_LARGE_HANDSHAKES, ConnectionLimiter, ConnectionLimits
+from agent.web.connections.limits import MAX_LARGE_HANDSHAKES, ConnectionLimiter, ConnectionLimits
 from tests.base.skipping_loop import without_waiting
 from tests.support.waiting import wait_for
 

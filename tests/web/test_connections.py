@@ -6,8 +6,8 @@ import pytest
 from aiohttp import web
 
 from agent.base.errors import Unavailable
-from agent.web.connection_limits import MAX_CONNECTIONS, ConnectionLimiter, ConnectionLimits
-from agent.web.connections import HttpConnection
+from agent.web.connections.connection import HttpConnection
+from agent.web.connections.limits import MAX_CONNECTIONS, ConnectionLimiter, ConnectionLimits
 from tests.web.test_connection_limits import entered
 
 

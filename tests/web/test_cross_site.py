@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.endpoint import Endpoint
-from agent.web.request_context import RequestContext, Result
+from agent.base.api.endpoint import Endpoint
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.web.http import client, served
 

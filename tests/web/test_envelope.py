@@ -6,11 +6,11 @@ import json
 
 import msgspec
 
-from agent.base.advice import Message, command
 from agent.base.errors import Unavailable
-from agent.web.envelope import error_response, success_response
-from agent.web.event_streams import encode_event
-from agent.web.request_context import Result
+from agent.base.text.advice import Message, command
+from agent.web.connections.event_streams import encode_event
+from agent.web.request.context import Result
+from agent.web.response.envelope import error_response, success_response
 
 LATIN_1 = "/anmelden-\udce4"
 ESCAPED = "/anmelden-\\udce4"

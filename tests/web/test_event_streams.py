@@ -10,7 +10,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from agent.base.errors import AgentError, Unauthorized, Unavailable
-from agent.web.event_streams import MAX_EVENT_BYTES, EventStreams, snapshot_stream, split_at_events
+from agent.web.connections.event_streams import MAX_EVENT_BYTES, EventStreams, snapshot_stream, split_at_events
 from tests.support.fakes.cluster_members import members
 
 

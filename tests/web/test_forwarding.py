@@ -10,11 +10,11 @@ from types import SimpleNamespace
 import aiohttp
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import AgentError
 from agent.config import Config
-from agent.web.forwarding import forward
-from agent.web.request_context import Caller
+from agent.web.cluster.forwarding import forward
+from agent.web.request.context import Caller
 from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.fakes.cluster_members import UNKNOWN_UID

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from agent.base.errors import Forbidden, NotFound, Unauthorized
-from agent.web.http_metrics import DURATION_BUCKETS, NO_ROUTE, HttpMetrics
+from agent.web.metrics.counters import DURATION_BUCKETS, NO_ROUTE, HttpMetrics
 
 
 def request(method: str = "GET", received: int = 0) -> web.BaseRequest:

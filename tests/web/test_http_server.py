@@ -12,10 +12,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.base.skipping_loop import without_waiting
 from tests.support.waiting import wait_for

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.web.request_context import Result
+from agent.web.request.context import Result
 from tests.support.web.http import client, served
 from tests.support.web.routes import ROUTES
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.web.listener import address_origin
+from agent.web.connections.listener import address_origin
 
 
 @pytest.mark.parametrize(

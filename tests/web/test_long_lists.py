@@ -8,13 +8,13 @@ import aiohttp
 import msgspec
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.json_codec import encode_json
 from agent.base.errors import Conflict, Unavailable
-from agent.base.json_codec import encode_json
-from agent.web.envelope import success_response
-from agent.web.http_metrics import HttpMetrics
-from agent.web.long_lists import ITEMS_PER_PIECE, iter_json
-from agent.web.request_context import Result
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.context import Result
+from agent.web.response.envelope import success_response
+from agent.web.response.long_lists import ITEMS_PER_PIECE, iter_json
 from agent.web.router import Route, RouteAccess
 from tests.support.web.http import client, served
 

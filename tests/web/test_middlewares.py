@@ -7,10 +7,10 @@ import weakref
 import aiohttp
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict
 from agent.tls.client_contexts import unverified_context
-from agent.web.request_context import Result
+from agent.web.request.context import Result
 from agent.web.router import API_PREFIX, Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import wait_for

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
-from agent.base.endpoint import Endpoint
-from agent.web.openapi import build_document, cached_document
+from agent.base.api.endpoint import Endpoint
 from agent.web.router import Route, RouteAccess
+from agent.web.routes.openapi import build_document, cached_document
 from tests.releases.error_surface import find_error_codes
 from tests.support.documents import ROOT
 from tests.support.web.routes import ROUTES

@@ -11,8 +11,8 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from agent.base.errors import BadRequest, Unavailable
-from agent.web.http_metrics import HttpMetrics
-from agent.web.request_context import BODY_TIMEOUT, is_absent_body, parse_object, read_body
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.context import BODY_TIMEOUT, is_absent_body, parse_object, read_body
 from tests.base.skipping_loop import without_waiting
 from tests.support.agents.local_head import connected_heads
 from tests.support.web.http import client

@@ -8,7 +8,7 @@ import pytest
 from msgspec import Struct
 
 from agent.base.errors import InvalidValue
-from agent.web.request_context import convert_body
+from agent.web.request.context import convert_body
 
 
 class Inner(Struct, forbid_unknown_fields=True):

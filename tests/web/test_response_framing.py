@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import connected_heads
 from tests.support.keys.pki import authority, certificate

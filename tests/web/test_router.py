@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import MethodNotAllowed, NotFound
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.web.routing import Routing
 

@@ -6,7 +6,7 @@ have no types. The `wire.py` of each feature adds them.
 
 from __future__ import annotations
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 
 SHOW_REPORT = Endpoint("GET", "/head/doctor")
 DESCRIBE_AGENT = Endpoint("GET", "/head/peerurl")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Self, TypedDict
 
-from agent.base.advice import AdviceStep, Command, Message, Text
+from agent.base.text.advice import AdviceStep, Command, Message, Text
 
 QUESTION_HEADER = "X-Question"
 """A random token on the requests of one command to several heads. Each head then searches its store once for all.

@@ -9,9 +9,9 @@ import argparse
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from agent.base.argparse_internals import HookedParser, StoreAction, StoreTrueAction
-from agent.base.forms import split_list
-from agent.base.shell import shell_quote
+from agent.base.arguments.argparse_internals import HookedParser, StoreAction, StoreTrueAction
+from agent.base.text.forms import split_list
+from agent.base.text.shell import shell_quote
 
 SECRET_METAVAR = "TOKEN"
 """No warning shows the value of an option with this metavar."""

@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 from typing import ParamSpec, TypeVar
 
-from agent.base.advice import Message
+from agent.base.disks.fsync_meter import FsyncMeter, SlowDisk
 from agent.base.errors import Unavailable
-from agent.base.fsync_meter import FsyncMeter, SlowDisk
 from agent.base.probe import HANG_TIMEOUT, Probe
+from agent.base.text.advice import Message
 from agent.base.threads import Threads
 
 P = ParamSpec("P")

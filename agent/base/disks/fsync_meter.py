@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 
 SLOW_FSYNC = 0.4
 """Seconds from which an fsync is slow. Up to 0.3 s, no request to etcd times out."""

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Command, Message, command, systemctl
+from agent.base.text.advice import Command, Message, command, systemctl
 
 _UNIT_DIRECTORIES = (
     "etc/systemd/system",

@@ -7,8 +7,8 @@ import shutil
 import sys
 from pathlib import Path
 
-from agent.base import file_presence
-from agent.base.advice import Command, Message, command
+from agent.base.disks import file_presence
+from agent.base.text.advice import Command, Message, command
 
 _PROGRAM = "clusterware-head-agent"
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import reduce
 from pathlib import Path
 
-from agent.base.advice import Command, command
+from agent.base.text.advice import Command, command
 
 BINDINGS = ("PyGObject>=3.42,<3.51", "systemd-python>=235")
 """The extra `systemd` of pyproject.toml."""

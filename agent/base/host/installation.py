@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-PACKAGE = Path(__file__).parents[1]
+PACKAGE = Path(__file__).parents[2]
 DATA = PACKAGE / "data"
 """The units and the other files that `cw-headctl setup` installs."""
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 
 SAMPLE_INTERVAL = 1.0
 """Seconds."""

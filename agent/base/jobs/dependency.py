@@ -1,26 +1,12 @@
-"""The clock, and the things that the agent depends on."""
+"""The things that the agent depends on, as its health checks report them."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from datetime import datetime
-from typing import Protocol
 
 from msgspec import Struct
 
-from agent.base.advice import Text
-
-
-class Clock(Protocol):
-    """The time."""
-
-    def monotonic(self) -> float:
-        """Return seconds on a clock that is never set. For durations."""
-        ...
-
-    def now(self) -> datetime:
-        """Return the current time in UTC, timezone-aware. For records and messages."""
-        ...
+from agent.base.text.advice import Text
 
 
 class Dependency(Struct, frozen=True):

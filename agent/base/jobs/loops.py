@@ -14,12 +14,12 @@ from typing import Any, NamedTuple, NoReturn, ParamSpec
 import structlog
 from msgspec import Struct
 
-from agent.base.advice import Message, Worded
-from agent.base.disks import DiskHangs, Disks
+from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, WritesPaused
-from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
-from agent.base.outage import Outage
+from agent.base.jobs.monitor import FAILURE_MEMORY, JobFailed, JobMonitor
+from agent.base.jobs.outage import Outage
 from agent.base.probe import PROBE_INTERVAL
+from agent.base.text.advice import Message, Worded
 
 log = structlog.get_logger()
 

@@ -14,9 +14,9 @@ from typing import NamedTuple, TypeVar
 
 import structlog
 
-from agent.base.advice import Worded
 from agent.base.errors import AgentError
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Worded
 
 log = structlog.get_logger()
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePath
 from typing import Any, Literal, LiteralString, Self
 
-from agent.base.shell import shell_quote
+from agent.base.text.shell import shell_quote
 
 Operator = Literal["&&", ";", "|", ">", ">>"]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import codecs
 import re
 
-from agent.base.formatting import format_bytes
+from agent.base.text.formatting import format_bytes
 
 SECONDS = {
     name: seconds

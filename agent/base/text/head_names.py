@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 
 _NAME = re.compile(r"(?!(?i:self|this head|[a-z0-9]{32})$)(?=.{1,32}$)\w[\w.-]*(?: [\w.-]+)*", re.ASCII)
 """A name that cannot pass for an option, a part of a message, or another name."""

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
-from agent.base.advice import CTL, Command, Message, Part, head, read_steps, trim
+from agent.base.text.advice import CTL, Command, Message, Part, head, read_steps, trim
 
 TAKE_HEAD_OPTION = [(CTL, word) for word in ("status", "doctor", "services", "files")]
 """The commands about one head that need no token for another one."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.shell import shell_quote
+from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.shell import shell_quote
 
 MAX_NAME_LENGTH = 255
 """Characters in the name of a unit (systemd.unit(5))."""

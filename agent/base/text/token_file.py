@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from itertools import accumulate
 
-from agent.base.forms import FormError, decode_text, unquote
+from agent.base.text.forms import FormError, decode_text, unquote
 
 MAX_BYTES = 65536
 """Read one byte more than this, so that `find_token` notices a larger file."""

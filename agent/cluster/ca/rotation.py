@@ -17,11 +17,11 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from agent.base.advice import Message, ctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.exclusion import Claim
-from agent.base.loops import Pause
+from agent.base.jobs.exclusion import Claim
+from agent.base.jobs.loops import Pause
+from agent.base.text.advice import Message, ctl
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.vote_keeper import VoteKeeper
 from agent.cluster.lifecycle.database_manager import DatabaseManager

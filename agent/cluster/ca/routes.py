@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from agent.base.progress import Progress
+from agent.base.api.progress import Progress
 from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState, RotationResult
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

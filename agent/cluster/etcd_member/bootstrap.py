@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.settings import make_local_member, render_settings

@@ -14,7 +14,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.base import durable_files
+from agent.base.disks import durable_files
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, parse_cas
 from agent.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca

@@ -14,9 +14,9 @@ import aiohttp
 import structlog
 from msgspec.structs import replace
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.observed_time import ObservedDuration
+from agent.base.jobs.observed_time import ObservedDuration
 from agent.cluster.etcd_member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import EtcdMemberChange, MemberAction, next_deputy_change, next_member_change

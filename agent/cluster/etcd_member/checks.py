@@ -9,10 +9,10 @@ from pathlib import Path
 
 import structlog
 
-from agent.base import durable_files
-from agent.base.advice import Text
-from agent.base.disks import Disks
+from agent.base.disks import durable_files
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Unavailable
+from agent.base.text.advice import Text
 from agent.cluster.etcd_member.bolt_file import read_applied_index
 from agent.cluster.etcd_member.raft_log import is_raft_learner
 from agent.cluster.etcd_member.settings import DATABASE_FILE, LocalMember

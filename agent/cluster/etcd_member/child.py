@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
-from agent.base.names import ETCD_UNIT
+from agent.base.host.names import ETCD_UNIT
 from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
 from agent.cluster.etcd_member.unit import prepare_in_thread
 from agent.config.mode import DEV_ETCD_LOG

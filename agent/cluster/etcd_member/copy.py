@@ -18,10 +18,10 @@ import aiohttp
 import structlog
 from typing_extensions import override
 
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, TimedOut, Unavailable
-from agent.base.names import ETCD_COPY_UNIT
+from agent.base.host.names import ETCD_COPY_UNIT
 from agent.cluster.etcd_member.child import kill_etcd, spawn_etcd
 from agent.cluster.etcd_member.settings import COMMON_SETTINGS, DATABASE_FILE, SETTINGS_FILE
 from agent.cluster.etcd_member.versions import parse_version

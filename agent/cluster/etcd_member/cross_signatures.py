@@ -12,10 +12,10 @@ from pathlib import Path
 
 import msgspec
 
-from agent.base.disks import Disks
-from agent.base.durable_files import write_atomically
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.disks.disks import Disks
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import AgentError
-from agent.base.json_codec import JSON_ERRORS
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT

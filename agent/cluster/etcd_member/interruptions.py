@@ -9,9 +9,9 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from functools import partial
 
-from agent.base.advice import Message, Text
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict
+from agent.base.text.advice import Message, Text
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.settings import LocalMember
 from agent.cluster.etcd_member.unit import EtcdUnit

@@ -11,7 +11,7 @@ from prometheus_client.metrics_core import Metric
 from agent.base.errors import AgentError
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.etcd.progress import STATUS_TIMEOUT
-from agent.web.exposition import gauge
+from agent.web.metrics.exposition import gauge
 
 
 async def member_metrics(

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Any
 
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Unavailable
 from agent.cluster.etcd_member.supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.record_store import RecordStore
-from agent.web.request_context import RequestContext, Result, read_body
+from agent.web.request.context import RequestContext, Result, read_body
 from agent.web.router import Route, RouteAccess
 
 ETCD_PREFIX = "/database/etcd"

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS
 from agent.cluster.etcd_member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE
 from agent.config import Config
 from agent.config.auto_file import CLIENT_PORT

@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 import structlog
 from msgspec.structs import replace
 
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Unavailable
-from agent.base.loops import Pause
-from agent.base.observed_time import ObservedDuration
+from agent.base.jobs.loops import Pause
+from agent.base.jobs.observed_time import ObservedDuration
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.checks import MemberChecks

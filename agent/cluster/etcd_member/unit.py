@@ -14,11 +14,11 @@ from typing import TypeVar
 
 import structlog
 
-from agent.base import durable_files, file_presence
-from agent.base.addresses import accepted_connections, is_port_taken
-from agent.base.advice import Message, Text, command, ctl, systemctl
-from agent.base.disks import Disks
+from agent.base.disks import durable_files, file_presence
+from agent.base.disks.disks import Disks
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.host.addresses import accepted_connections, is_port_taken
+from agent.base.text.advice import Message, Text, command, ctl, systemctl
 from agent.cluster.etcd_member.certificates import RELOAD_FILE
 from agent.cluster.etcd_member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
 from agent.cluster.etcd_member.versions import format_version, parse_version

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from agent.base.versions import describe_unsupported
+from agent.base.host.versions import describe_unsupported
 
 _FIRST_UPGRADABLE: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 20), (3, 6): (3, 6, 11)}
 """The oldest release of a minor version from which etcd upgrades to the next one.

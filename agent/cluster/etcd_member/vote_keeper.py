@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
-from agent.base.advice import Message, Text, ctl
 from agent.base.errors import AgentError
+from agent.base.text.advice import Message, Text, ctl
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 from agent.peers.head_registry import HeadRegistry

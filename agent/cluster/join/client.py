@@ -15,9 +15,8 @@ from typing import Any, TypeVar
 import msgspec
 
 from agent import __version__
-from agent.base.advice import Message, Text, ctl
 from agent.base.checksums import parse_sha256
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import (
     AgentError,
     Conflict,
@@ -28,6 +27,7 @@ from agent.base.errors import (
     TimedOut,
     Unavailable,
 )
+from agent.base.text.advice import Message, Text, ctl
 from agent.cluster.join.protocol import (
     ADD_HEAD,
     SHOW_CLUSTER,

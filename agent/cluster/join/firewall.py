@@ -8,7 +8,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import product
 from urllib.parse import urlsplit
 
-from agent.base.advice import Message, command
+from agent.base.text.advice import Message, command
 from agent.config import Config
 from agent.tls.identity import HeadIdentity
 

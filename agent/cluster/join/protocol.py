@@ -14,16 +14,16 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Meta, Struct
 
-from agent.base.advice import Message, command
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, command
+from agent.base.text.formatting import rfc3339
 from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.membership_state import Evidence, MembershipReport, OwnMembership, weigh_report
 from agent.peers.messages import PeerResponse
 from agent.records.record_store import ETCD
-from agent.web.token_claims import LEEWAY
+from agent.web.request.token_claims import LEEWAY
 
 EtcdClusterId = Annotated[str, Meta(pattern="^[0-9a-fA-F]*$")]
 """In hex. Empty if it is not known."""

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import Message, ctl, head
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, ctl, head
+from agent.base.text.formatting import join_some
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
 from agent.tls.cluster_members import ClusterMembers
 

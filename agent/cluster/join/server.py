@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 import msgspec
 
 from agent import __version__
-from agent.base.advice import Message, ctl, head
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, ctl, head
+from agent.base.text.formatting import rfc3339
 from agent.cluster.join.protocol import JoinRequest, JoinResponse, check_clocks, check_protocol, check_same_kind
 from agent.images import compat
 from agent.peers import audit_log
@@ -23,7 +23,7 @@ from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_store import ABSENT, Put, RecordStore
-from agent.web.token_claims import ADMIN_PERMISSION, Claims
+from agent.web.request.token_claims import ADMIN_PERMISSION, Claims
 
 MAX_HEADS = 15
 """Every pair of heads has two connections. Larger clusters were never tested."""

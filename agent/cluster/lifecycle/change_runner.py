@@ -10,9 +10,9 @@ from typing import Any, NoReturn, TypeVar
 
 import structlog
 
-from agent.base.advice import Worded
 from agent.base.errors import AgentError, Conflict
-from agent.base.exclusion import Claim, Exclusion
+from agent.base.jobs.exclusion import Claim, Exclusion
+from agent.base.text.advice import Worded
 from agent.cluster.lifecycle.step_log import StepLog
 
 log = structlog.get_logger()

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from agent.base.advice import Text
 from agent.base.clock import SystemClock
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError
+from agent.base.text.advice import Text
 from agent.cluster.etcd_member.bootstrap import bootstrap_etcd
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.copy import MemberCopy

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from agent.base.advice import Message, Worded, ctl
+from agent.base.text.advice import Message, Worded, ctl
 from agent.cluster.etcd_member.divergence_check import DivergenceCheck
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.database.backups import BackupManager

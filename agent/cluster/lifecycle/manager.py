@@ -18,12 +18,12 @@ import msgspec
 import structlog
 from msgspec.structs import asdict, replace
 
-from agent.base.advice import Message, Worded, ctl
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, TimedOut, Unavailable
-from agent.base.formatting import rfc3339
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Message, Worded, ctl
+from agent.base.text.formatting import rfc3339
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import JoinResponse, check_same_kind
 from agent.cluster.lifecycle.change_runner import ChangeRunner, MembershipChange

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.base.advice import Message, ctl, head
 from agent.base.errors import Conflict, Unavailable
+from agent.base.text.advice import Message, ctl, head
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
 from agent.cluster.join.refusals import explain_joined, explain_reinstalled, explain_restored, find_reinstalled_head
 from agent.cluster.lifecycle.database_manager import DatabaseManager

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
-from agent.base.advice import Message, ctl, head
 from agent.base.errors import AgentError, TimedOut
+from agent.base.text.advice import Message, ctl, head
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.peers.head_registry import HeadRegistry
 

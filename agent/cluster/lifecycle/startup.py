@@ -9,9 +9,9 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Message, Worded, ctl, systemctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.text.advice import Message, Worded, ctl, systemctl
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.child import EtcdChild
 from agent.cluster.etcd_member.copy import MemberCopy

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
-from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.disks.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
 from agent.tls.certificate_authority import make_ca
 from agent.tls.key_files import CA_KEY_FILE, read_key_file

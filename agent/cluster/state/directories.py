@@ -25,11 +25,11 @@ import structlog
 from msgspec import Meta, Struct
 from typing_extensions import override
 
-from agent.base import durable_files, file_presence
-from agent.base.advice import Message, command
-from agent.base.disk_usage import read_disk_usage
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.disks import durable_files, file_presence
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message, command
 from agent.cluster.join.protocol import EtcdClusterId, HeadEndpoint
 from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.records.record_store import SQLITE

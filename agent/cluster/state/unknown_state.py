@@ -5,10 +5,10 @@ from __future__ import annotations
 from fnmatch import fnmatch
 from pathlib import Path
 
-from agent.base.advice import Message
 from agent.base.errors import Unavailable
-from agent.base.formatting import join_some
-from agent.base.shell import shell_quote
+from agent.base.text.advice import Message
+from agent.base.text.formatting import join_some
+from agent.base.text.shell import shell_quote
 
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),

@@ -8,10 +8,10 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from agent.base.advice import Text
 from agent.base.errors import Conflict, Unavailable
-from agent.base.jobs import JobFailed
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
+from agent.base.jobs.monitor import JobFailed
+from agent.base.text.advice import Text
 from agent.copies.background.scrubber import SCAN_INTERVAL
 from agent.copies.fetch.fetcher import Fetcher
 from agent.copies.fetch.kept_files import KeptFiles

@@ -7,9 +7,9 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
 from agent.config import LiveConfig
 from agent.copies.fetch.kept_files import KeptFiles
 from agent.copies.fetch.pacer import Pacer

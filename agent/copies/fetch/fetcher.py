@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 import structlog
 
-from agent.base.advice import Message, Text, head
 from agent.base.checksums import Checksum
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict, NoSpace, Unavailable
+from agent.base.text.advice import Message, Text, head
 from agent.config import LiveConfig
 from agent.copies.fetch.pacer import STEPS_PER_SECOND, Pacer
 from agent.copies.fetch.partial_files import PartialFiles

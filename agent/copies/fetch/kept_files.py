@@ -8,9 +8,9 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Message, Text, ctl
 from agent.config import LiveConfig
 from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.local.catalog import FileCatalog

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.base.checksums import Checksum
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.threads import Threads
 from agent.copies.local.named_files import NamedFile
 from agent.files import file_log

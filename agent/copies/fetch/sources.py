@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
+from agent.base.api.endpoint import Endpoint
 from agent.base.checksums import Checksum, parse_checksum
-from agent.base.endpoint import Endpoint
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.copies import compat
 from agent.copies.fetch.spare_copies import MAX_SPARES

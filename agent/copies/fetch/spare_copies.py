@@ -9,7 +9,7 @@ from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker

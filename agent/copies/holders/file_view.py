@@ -8,8 +8,8 @@ from enum import StrEnum
 
 from msgspec import Struct, structs
 
-from agent.base.advice import AdviceStep
-from agent.base.wire import OpenEnum
+from agent.base.api.wire import OpenEnum
+from agent.base.text.advice import AdviceStep
 from agent.copies.wire import FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 

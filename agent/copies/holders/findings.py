@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 
-from agent.base.advice import Command, Message, Text, command, ctl, head
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.formatting import format_duration, join_some
-from agent.base.remote_advice import direct_to_head
+from agent.base.text.advice import Command, Message, Text, command, ctl, head
+from agent.base.text.formatting import format_duration, join_some
+from agent.base.text.remote_advice import direct_to_head
 from agent.copies import compat
 from agent.copies.fetch.spare_copies import SpareFinder
 from agent.copies.holders.file_view import Doubt, FileView, Holding, Inventory

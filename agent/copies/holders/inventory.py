@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Container, Mapping
 import msgspec
 from msgspec import Struct
 
-from agent.base.advice import Text
-from agent.base.endpoint import Endpoint
-from agent.base.wire import steps_of
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import steps_of
+from agent.base.text.advice import Text
 from agent.copies.background.replicator import Replicator
 from agent.copies.holders.file_view import Doubt, Holding, Inventory
 from agent.copies.local.copy_state import Copy

@@ -9,8 +9,8 @@ from agent.copies.holders.surveyor import HolderSurveyor
 from agent.copies.wire import LIST_HOLDERS, LIST_MISSING, FileHolders, HoldersMeta
 from agent.files.missing_files import MissingFiles
 from agent.files.wire import MissingFile, MissingMeta
-from agent.web.forwarding import OPERATOR_HEADER
-from agent.web.request_context import RequestContext, Result
+from agent.web.cluster.forwarding import OPERATOR_HEADER
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

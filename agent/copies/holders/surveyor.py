@@ -11,11 +11,11 @@ from typing import Annotated, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.formatting import rfc3339
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
 from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
+from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.copies.holders.file_view import FileView, Holding, Inventory

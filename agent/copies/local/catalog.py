@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.base.loops import Pause
+from agent.base.jobs.loops import Pause
 from agent.copies.local.named_files import DEFAULT_PRIORITY, NamedFile, list_named_files
 from agent.records.file_references import normalize_path
 from agent.records.record import OBJECT_KINDS, Kind

@@ -15,14 +15,14 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from agent.base.advice import Message, Worded, ctl
+from agent.base.api.wire import steps_of
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
-from agent.base.disks import DiskHangs, Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Message, Worded, ctl
 from agent.base.threads import Threads
-from agent.base.wire import steps_of
 from agent.copies.local.copy_state import (
     Copy,
     CopyReading,

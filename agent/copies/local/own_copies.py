@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
-from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import Checksum, parse_checksum
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict
+from agent.base.text.advice import Message, ctl, operands
 from agent.config import LiveConfig
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker, ReadMode

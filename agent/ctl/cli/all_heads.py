@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from agent.base.advice import Message, head
+from agent.base.text.advice import Message, head
 from agent.ctl.cli.merged_result import HeadOutcome, merge_results
 from agent.ctl.cli.one_head import run_on_head
 from agent.ctl.client.connection import AgentEndpoint

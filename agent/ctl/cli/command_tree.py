@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from agent.base.argparse_internals import is_subparsers, list_actions, list_group_actions
+from agent.base.arguments.argparse_internals import is_subparsers, list_actions, list_group_actions
 from agent.ctl.commands.shared.declaration import find_synonyms, name_of
 from agent.ctl.commands.shared.options import COMMON_OPTIONS_TITLE
 

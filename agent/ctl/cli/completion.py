@@ -9,10 +9,10 @@ from argcomplete import CompletionFinder, safe_actions
 from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
-from agent.base.argparse_internals import Subparsers
-from agent.base.endpoint import AnyEndpoint
-from agent.base.head_names import name_heads
-from agent.base.options import ACTIONS
+from agent.base.api.endpoint import AnyEndpoint
+from agent.base.arguments.argparse_internals import Subparsers
+from agent.base.arguments.options import ACTIONS
+from agent.base.text.head_names import name_heads
 from agent.ctl.cli.command_tree import common_arguments, subcommands, synonyms_of
 from agent.ctl.cli.help import common_options
 from agent.ctl.cli.parser import build_parser

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, SystemdAccess, for_user_units
 from agent.ctl.commands.shared.declaration import CommandFunction
 from agent.ctl.commands.shared.options import DEFAULT_CONFIG, Arguments

@@ -8,9 +8,9 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from agent.base.forms import FormError
-from agent.base.names import DEV_MARKER
-from agent.base.token_file import MAX_BYTES, find_token
+from agent.base.host.names import DEV_MARKER
+from agent.base.text.forms import FormError
+from agent.base.text.token_file import MAX_BYTES, find_token
 from agent.ctl.cli.one_head import run_on_head
 from agent.ctl.cli.watch import check_watchable, watch
 from agent.ctl.client.connection import AgentEndpoint

@@ -8,8 +8,8 @@ from argparse import Action, ArgumentParser
 from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 
-from agent.base.advice import CTL
-from agent.base.argparse_internals import WrappingFormatter, add_usage, list_actions
+from agent.base.arguments.argparse_internals import WrappingFormatter, add_usage, list_actions
+from agent.base.text.advice import CTL
 from agent.ctl.cli.command_tree import COMMANDS, EPILOG, GROUPS, common_arguments, subcommands, synonyms_of, walk
 from agent.ctl.cli.examples import EXAMPLES
 from agent.ctl.cli.watch import WATCHABLE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.config import ConfigError, load
 from agent.config.loader import UidMissing
 from agent.ctl.client.failures import hint_after

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import dropwhile
 from typing import NamedTuple
 
-from agent.base.advice import Message, head
+from agent.base.text.advice import Message, head
 from agent.ctl.display.blocks import Block, Column, Diagnostic, Line, Table, in_pipe, on_screen, select_diagnostics
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
 from agent.ctl.display.json_output import describe_failure

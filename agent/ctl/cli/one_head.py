@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from agent.base.remote_advice import direct_to_head
+from agent.base.text.remote_advice import direct_to_head
 from agent.ctl.cli.watch import WATCHABLE
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.version_skew import explain_unknown_format

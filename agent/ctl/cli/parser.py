@@ -15,8 +15,8 @@ from importlib import import_module
 from itertools import takewhile
 from typing import Any, NoReturn
 
-from agent.base.argparse_internals import Subparsers, is_subparsers
-from agent.base.options import OptionParser, merge_repeated
+from agent.base.arguments.argparse_internals import Subparsers, is_subparsers
+from agent.base.arguments.options import OptionParser, merge_repeated
 from agent.ctl.cli.command_tree import COMMANDS, EPILOG, walk
 from agent.ctl.commands.shared.declaration import add_subcommands, name_of
 from agent.ctl.commands.shared.options import (

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.interaction import Display

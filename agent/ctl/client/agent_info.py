@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from agent.base import basic_endpoints
-from agent.base.advice import Text
+from agent.base.api import basic_endpoints
+from agent.base.text.advice import Text
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 

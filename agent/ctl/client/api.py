@@ -7,8 +7,8 @@ import sys
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from agent.base.advice import Message, Text
-from agent.base.endpoint import Endpoint
+from agent.base.api.endpoint import Endpoint
+from agent.base.text.advice import Message, Text
 from agent.ctl.client.compat import add_missing_fields
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint, begin_request
 from agent.ctl.client.failures import connection_error, parse_envelope

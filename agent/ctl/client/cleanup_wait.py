@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypeVar
 
-from agent.base.advice import Message, head, moment
+from agent.base.text.advice import Message, head, moment
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.wait_budget import WaitBudget
 from agent.ctl.display.errors import CliError

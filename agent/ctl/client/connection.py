@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agent.base.advice import Message, Text, head
-from agent.base.unix_socket import call_with_address
-from agent.base.wire import QUESTION_HEADER
+from agent.base.api.wire import QUESTION_HEADER
+from agent.base.host.unix_socket import call_with_address
+from agent.base.text.advice import Message, Text, head
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""

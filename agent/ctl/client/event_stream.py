@@ -7,8 +7,8 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from agent.base.advice import Message, read_steps
-from agent.base.endpoint import AnyEndpoint
+from agent.base.api.endpoint import AnyEndpoint
+from agent.base.text.advice import Message, read_steps
 from agent.ctl.client.connection import AgentEndpoint, send_request
 from agent.ctl.client.failures import connection_error, parse_envelope
 from agent.ctl.display.errors import CliError

@@ -10,10 +10,10 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any
 
-from agent.base.advice import CTL, Message, Part, Text, command, ctl, read_steps
-from agent.base.names import AGENT_UNIT
-from agent.base.remote_advice import direct_fields, direct_to_head
-from agent.base.wire import NOT_STARTED
+from agent.base.api.wire import NOT_STARTED
+from agent.base.host.names import AGENT_UNIT
+from agent.base.text.advice import CTL, Message, Part, Text, command, ctl, read_steps
+from agent.base.text.remote_advice import direct_fields, direct_to_head
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
 from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 

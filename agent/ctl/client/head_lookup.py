@@ -9,9 +9,9 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.basic_endpoints import LIST_HEADS
-from agent.base.head_names import find_candidates, name_heads
+from agent.base.api.basic_endpoints import LIST_HEADS
+from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.head_names import find_candidates, name_heads
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
 from agent.ctl.display.errors import CliError, ExitStatus

@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, TypeVar
 
-from agent.base.advice import Text
-from agent.base.endpoint import Endpoint
-from agent.base.progress import Progress
+from agent.base.api.endpoint import Endpoint
+from agent.base.api.progress import Progress
+from agent.base.text.advice import Text
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError

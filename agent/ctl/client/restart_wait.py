@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.names import AGENT_UNIT
+from agent.base.host.names import AGENT_UNIT
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import request_roster

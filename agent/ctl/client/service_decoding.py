@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.base.advice import Command, Message, command
+from agent.base.text.advice import Command, Message, command
 from agent.ctl.client.api import decode
 from agent.doctor.finding import Level
 from agent.services.wire import Service, ServiceDetails, ServiceResult

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from agent.base.advice import Message
-from agent.base.service_names import describe_unknown, find_units, full_name, is_pattern, short_name
+from agent.base.text.advice import Message
+from agent.base.text.service_names import describe_unknown, find_units, full_name, is_pattern, short_name
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_decoding import ReceivedDetails, ReceivedRow

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from agent import __version__
-from agent.base.advice import Message, ctl
-from agent.base.basic_endpoints import DESCRIBE_AGENT
+from agent.base.api.basic_endpoints import DESCRIBE_AGENT
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError

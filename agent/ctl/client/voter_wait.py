@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError

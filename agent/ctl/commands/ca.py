@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, RotationResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import decode, request

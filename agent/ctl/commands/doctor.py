@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Command, Message, ctl
-from agent.base.basic_endpoints import LIST_MISSING, LIST_UNUSED, SEARCH_PROGRESS
+from agent.base.api.basic_endpoints import LIST_MISSING, LIST_UNUSED, SEARCH_PROGRESS
+from agent.base.text.advice import Command, Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.failures import DOCTOR_HINT, NEXT_STEP_HINT

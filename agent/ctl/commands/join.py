@@ -6,9 +6,9 @@ import re
 from argparse import ArgumentParser
 from collections.abc import Iterator
 
-from agent.base.advice import Message, ctl
-from agent.base.forms import normalize_url
-from agent.base.options import SECRET_METAVAR
+from agent.base.arguments.options import SECRET_METAVAR
+from agent.base.text.advice import Message, ctl
+from agent.base.text.forms import normalize_url
 from agent.cluster.wire import ABORT_JOIN, JOIN, JOIN_PROGRESS, JoinBody, JoinResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from agent.base.advice import Message, head
+from agent.base.text.advice import Message, head
 from agent.cluster.wire import LEAVE, LeaveResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request

@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Message, ctl
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import format_bytes
 from agent.ctl.client.agent_info import DOCTOR_TIMEOUT
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

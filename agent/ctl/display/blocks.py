@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar, cast
 
-from agent.base.advice import Command, Message, Part, Text, moment
+from agent.base.text.advice import Command, Message, Part, Text, moment
 from agent.ctl.display.formats import sanitize
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import IntEnum
 
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 
 
 class ExitStatus(IntEnum):

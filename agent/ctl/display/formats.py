@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from datetime import datetime
 
-from agent.base.advice import Message, Part
+from agent.base.text.advice import Message, Part
 
 
 def format_age(time: str, now: float) -> str:

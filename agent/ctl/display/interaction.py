@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from typing import TypeVar
 
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import natural_key
 from agent.ctl.display.output import eprint_result, format_result, name_head

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TextIO
 
-from agent.base.advice import CTL, Message, Text
+from agent.base.text.advice import CTL, Message, Text
 from agent.ctl.display.blocks import Line, select_diagnostics
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.pipe import format_for_pipe

@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from agent.base.advice import Message
-from agent.base.progress import Progress
+from agent.base.api.progress import Progress
+from agent.base.text.advice import Message
 from agent.ctl.display.formats import sanitize
 from agent.ctl.display.output import can_redraw, open_terminal
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import KW_ONLY, dataclass, replace
 from typing import Any, Generic, TypeVar
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.ctl.display.blocks import Block, map_messages
 from agent.ctl.display.errors import ExitStatus
 

@@ -16,7 +16,7 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from agent.base.advice import CTL, Command, Message, Part, trim
+from agent.base.text.advice import CTL, Command, Message, Part, trim
 from agent.ctl.display.blocks import (
     Block,
     Column,

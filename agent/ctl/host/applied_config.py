@@ -6,7 +6,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.auto_file import AutoValues
 from agent.config.etcd_ports import check_port_changes

@@ -12,11 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent import __version__
-from agent.base import selinux
-from agent.base.advice import Command, Message, Text
-from agent.base.dev_hint import suggest_dev
-from agent.base.installation import IS_PIP
-from agent.base.mounts import find_missing_mount
+from agent.base.disks.mounts import find_missing_mount
+from agent.base.host import selinux
+from agent.base.host.dev_hint import suggest_dev
+from agent.base.host.installation import IS_PIP
+from agent.base.text.advice import Command, Message, Text
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.auto_file import SSH_KEY
 from agent.config.etcd_ports import check_port_changes

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from agent.base.advice import Command, Message, Part, Text, command, ctl, systemctl
-from agent.base.mounts import MissingMount
+from agent.base.disks.mounts import MissingMount
+from agent.base.text.advice import Command, Message, Part, Text, command, ctl, systemctl
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.host.start_steps import StartFailure, describe_failure, recommend_remedy
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration, unusable_ssh_key

@@ -9,11 +9,11 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base import file_presence
-from agent.base.addresses import has_listener
-from agent.base.mounts import find_missing_mount
-from agent.base.names import SERVICE_UNIT
-from agent.base.untrusted_files import read_json_object
+from agent.base.disks import file_presence
+from agent.base.disks.mounts import find_missing_mount
+from agent.base.disks.untrusted_files import read_json_object
+from agent.base.host.addresses import has_listener
+from agent.base.host.names import SERVICE_UNIT
 from agent.config import Config, system_files
 from agent.config.auto_file import AUTO_BACKUP, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
 from agent.config.etcd_ports import find_port_problem, read_member_ports

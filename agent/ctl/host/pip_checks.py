@@ -15,9 +15,9 @@ from importlib import metadata
 from pathlib import Path
 
 from agent import __version__
-from agent.base.advice import Command, Message, Text, command
-from agent.base.installation import PACKAGE
-from agent.base.versions import describe_unsupported
+from agent.base.host.installation import PACKAGE
+from agent.base.host.versions import describe_unsupported
+from agent.base.text.advice import Command, Message, Text, command
 from agent.config.read_permission import sandbox_problem
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, program_problem
 from agent.ctl.host import pip_files

@@ -12,7 +12,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from agent.base.installation import PACKAGED_DOCUMENTS
+from agent.base.host.installation import PACKAGED_DOCUMENTS
 from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, escape_specifiers, quote_word
 
 PREFIX = Path("/usr/local")

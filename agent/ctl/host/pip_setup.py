@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from agent.base import file_presence
-from agent.base.durable_files import write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.base.installation import DATA, PACKAGE
+from agent.base.host.installation import DATA, PACKAGE
 from agent.config import system_files
 from agent.config.auto_file import AUTO_BACKUP
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT

@@ -6,10 +6,10 @@ import glob
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.base.advice import Command, Message, command
-from agent.base.installation import DATA, IS_PIP, PACKAGE
-from agent.base.names import AGENT_UNIT
-from agent.base.selinux import WRONG_TYPES
+from agent.base.host.installation import DATA, IS_PIP, PACKAGE
+from agent.base.host.names import AGENT_UNIT
+from agent.base.host.selinux import WRONG_TYPES
+from agent.base.text.advice import Command, Message, command
 
 _MODULE = "clusterware_head_agent"
 _COMPILED = Path(f"/usr/share/selinux/packages/{_MODULE}.pp")

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Message, Text, command, ctl
+from agent.base.text.advice import Message, Text, command, ctl
 
 
 class StartStep(NamedTuple):

@@ -10,9 +10,9 @@ import re
 import stat
 from pathlib import Path
 
-from agent.base.advice import Message, Text, command
-from agent.base.formatting import join_some
-from agent.base.mounts import find_missing_mount
+from agent.base.disks.mounts import find_missing_mount
+from agent.base.text.advice import Message, Text, command
+from agent.base.text.formatting import join_some
 from agent.boot.layout import list_directory
 from agent.config import Config, StateConfig
 from agent.config.auto_file import HEAD_UID

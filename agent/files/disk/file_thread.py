@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from agent.base.disks import DiskHangs, Disks
+from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.threads import Threads
 
 T = TypeVar("T")

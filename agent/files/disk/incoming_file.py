@@ -12,13 +12,13 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
-from agent.base.advice import Message, ctl
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
-from agent.base.disk_usage import read_disk_usage
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
+from agent.base.disks.mounts import NotMountedError, require_mounted
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Conflict, NoSpace, Unavailable
-from agent.base.formatting import format_bytes
-from agent.base.mounts import NotMountedError, require_mounted
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import format_bytes
 from agent.config.values import DiskShare
 from agent.files.disk.file_thread import FileThread
 from agent.files.disk.renames import move_own_file

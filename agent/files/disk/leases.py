@@ -16,7 +16,7 @@ from types import TracebackType
 
 from msgspec.structs import replace
 
-from agent.base.advice import command
+from agent.base.text.advice import command
 from agent.files.disk.permission_problems import attribute_problem, read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_io_error
 from agent.files.disk.syscalls import BTRFS, CIFS, EXT4, NFS, SMB2, TMPFS, XFS, read_attributes

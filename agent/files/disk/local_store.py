@@ -14,11 +14,11 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from agent.base.advice import Command, Message, command, ctl
-from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
+from agent.base.disks.mounts import NotMountedError, require_mounted
+from agent.base.disks.usage import DiskUsage, read_disk_usage
 from agent.base.errors import Unavailable
-from agent.base.mounts import NotMountedError, require_mounted
+from agent.base.text.advice import Command, Message, command, ctl
 from agent.base.threads import Threads
 from agent.files import file_log
 from agent.files.batches import batches

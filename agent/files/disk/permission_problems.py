@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.advice import Command, Message, command, ctl
+from agent.base.text.advice import Command, Message, command, ctl
 from agent.files.disk.syscalls import InodeAttributes, read_attributes
 from agent.files.file_entries import Denial, DenialKind, Obstacle
 from agent.files.paths import quoted_path

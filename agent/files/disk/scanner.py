@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping, Set
 from contextlib import suppress
 
-from agent.base.advice import command
+from agent.base.text.advice import command
 from agent.files.batches import batches
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, is_io_error

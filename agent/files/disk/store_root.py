@@ -19,7 +19,7 @@ from typing import Self
 
 from msgspec.structs import replace
 
-from agent.base.mounts import parse_mountinfo
+from agent.base.disks.mounts import parse_mountinfo
 from agent.files.disk.permission_problems import MoveRights, store_group
 from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attributes
 from agent.files.file_entries import FileStat, Obstacle

@@ -10,10 +10,10 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from agent.base.advice import Message
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
+from agent.base.text.advice import Message
 from agent.files.disk.file_thread import FileThread
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path, real_path

@@ -7,7 +7,7 @@ import os
 import stat
 from contextlib import suppress
 
-from agent.base.advice import Message, command
+from agent.base.text.advice import Message, command
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding

@@ -21,7 +21,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from agent.base.advice import Command, Message, command
+from agent.base.text.advice import Command, Message, command
 from agent.files import file_log
 from agent.files.batches import sort_in_batches
 from agent.files.disk.renames import move_in_one_step, move_own_file

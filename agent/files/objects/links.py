@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.files.objects.link_targets import iter_link_targets
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind, RecordFinding

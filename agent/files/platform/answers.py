@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.files.platform.objects import Objects
 from agent.records.record_schema import is_uid
 

@@ -19,13 +19,13 @@ import aiohttp
 import jwt
 from yarl import URL
 
-from agent.base.advice import Command, Message, Text, command
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_duration
-from agent.base.forms import FormError
-from agent.base.token_file import MAX_BYTES, find_token
+from agent.base.text.advice import Command, Message, Text, command
+from agent.base.text.formatting import format_duration
+from agent.base.text.forms import FormError
+from agent.base.text.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
 from agent.files.objects.links import has_file
 from agent.files.platform.answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page

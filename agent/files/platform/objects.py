@@ -17,10 +17,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 from typing_extensions import override
 
-from agent.base.advice import Command, Message, ctl, systemctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Conflict, Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Command, Message, ctl, systemctl
 from agent.config import Config, LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import ObjectSource

@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.formatting import format_bytes, format_duration
+from agent.base.text.formatting import format_bytes, format_duration
 
 MAX_PROCESSOR_TIME = 240.0
 """Seconds. `cw-headctl` waits five minutes for an answer."""

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.batches import sort_in_batches
 from agent.files.paths import escape_non_utf8, is_within
 from agent.files.references.budget import checkpoint

@@ -9,8 +9,8 @@ from itertools import chain
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
-from agent.base.advice import Text
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.file_store import FileStore, ScanResult, TextUnreadable
 from agent.files.objects.filename_fields import is_free_text

@@ -7,10 +7,10 @@ import gc
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
-from agent.base.advice import Message, ctl, systemctl
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.heap import trim_heap
+from agent.base.host.heap import trim_heap
+from agent.base.text.advice import Message, ctl, systemctl
 from agent.config import FilesConfig, LiveConfig
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import escape_non_utf8

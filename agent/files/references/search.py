@@ -6,7 +6,7 @@ from collections.abc import Collection, Container, Iterable, Iterator, Mapping, 
 from dataclasses import dataclass
 from itertools import chain
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.file_store import ScanResult
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject

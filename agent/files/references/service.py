@@ -9,11 +9,11 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain
 
-from agent.base.advice import Text
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, OnIOError, ScanResult, ignore_io_error

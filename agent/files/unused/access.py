@@ -13,8 +13,8 @@ from itertools import chain
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl, operands
-from agent.base.formatting import format_bytes, join_some
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import format_bytes, join_some
 from agent.files.failures import FailedRemoval
 from agent.files.file_entries import DenialKind
 from agent.files.file_store import FileStore

@@ -9,7 +9,7 @@ from posixpath import commonpath
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.batches import batches
 from agent.files.file_entries import Denial, DenialKind, FileStat
 from agent.files.file_store import FileStore

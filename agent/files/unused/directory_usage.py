@@ -10,8 +10,8 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from agent.base.advice import Message, ctl
 from agent.base.errors import NotFound
+from agent.base.text.advice import Message, ctl
 from agent.files.batches import batches
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8

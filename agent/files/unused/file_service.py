@@ -11,13 +11,13 @@ from typing import cast
 
 import structlog
 
-from agent.base.advice import Text
-from agent.base.disk_usage import DiskUsage
-from agent.base.environment import Clock
+from agent.base.api.progress import Progress
+from agent.base.clock import Clock
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Conflict, Unavailable
-from agent.base.exclusion import Exclusion
-from agent.base.loops import Loops
-from agent.base.progress import Progress
+from agent.base.jobs.exclusion import Exclusion
+from agent.base.jobs.loops import Loops
+from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches, split_into_rounds
 from agent.files.failures import FailedRemoval, FileFailures

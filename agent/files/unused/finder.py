@@ -13,10 +13,10 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.advice import Text
-from agent.base.environment import Clock
+from agent.base.api.progress import Progress
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.progress import Progress
+from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
 from agent.files.failures import FailedRemoval, FileFailures

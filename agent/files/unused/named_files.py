@@ -10,7 +10,7 @@ from itertools import chain, islice
 
 from msgspec import UNSET, structs
 
-from agent.base.advice import Message, Text, ctl, operands
+from agent.base.text.advice import Message, Text, ctl, operands
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark
 from agent.files.references.match.store_index import iter_parents

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops, Pause
+from agent.base.jobs.loops import Loops, Pause
 from agent.files.disk import upload_traces
 from agent.records.record_store import SQLITE, RecordStore
 

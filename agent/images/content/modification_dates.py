@@ -12,7 +12,7 @@ from typing import Annotated
 
 import msgspec
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from agent.base.advice import Message, command
-from agent.base.disks import Disks
-from agent.base.endpoint import AnyEndpoint
+from agent.base.api.endpoint import AnyEndpoint
+from agent.base.disks.disks import Disks
 from agent.base.errors import InvalidValue, NotFound, PreconditionFailed, Unavailable
+from agent.base.text.advice import Message, command
 from agent.config import LiveConfig
 from agent.copies.local.own_copies import OwnCopies
 from agent.files.disk.stored_file import OpenFile, open_stored_file
@@ -30,11 +30,11 @@ from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectE
 from agent.records.record import Kind, Record
 from agent.records.record_collection import FieldChanged, RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change
-from agent.web.audit import Audit
-from agent.web.file_request import FileBody, MultipartBody, read_file_body
-from agent.web.file_response import FILE_TYPE, check_unchanged, send_file
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
+from agent.web.transfer.file_request import FileBody, MultipartBody, read_file_body
+from agent.web.transfer.file_response import FILE_TYPE, check_unchanged, send_file
 
 _KINDS = (
     (IMAGES, "Images", {"content": "the content"}),

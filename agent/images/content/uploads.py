@@ -14,7 +14,7 @@ from uuid import uuid4
 import structlog
 
 from agent.base.checksums import Checksum, parse_checksum
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
 from agent.copies.local.own_copies import OwnCopies
@@ -30,7 +30,7 @@ from agent.records.record import Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard
 from agent.records.record_store import Put, RecordStore
-from agent.web.file_request import FileBody
+from agent.web.transfer.file_request import FileBody
 
 log = structlog.get_logger()
 

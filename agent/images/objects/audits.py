@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.records.record_schema import RecordSchema
-from agent.web.audit import Audit
+from agent.web.request.audit import Audit
 
 
 def name_object(schema: RecordSchema) -> str:

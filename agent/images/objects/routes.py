@@ -7,9 +7,9 @@ from dataclasses import replace as replace_fields
 from functools import partial
 from typing import Any
 
-from agent.base.advice import Message
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound
+from agent.base.text.advice import Message
 from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.unused.file_service import FileService
@@ -21,8 +21,8 @@ from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Handler, Route, RouteAccess
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict, FieldError
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.images import compat
 from agent.images.validation.file_fields import check_filename
 from agent.images.wire import FileReference

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
-from agent.base.advice import Message, ctl, head
 from agent.base.errors import AgentError, Unavailable
+from agent.base.text.advice import Message, ctl, head
 from agent.heads.peer_status import PeerStatus
 from agent.images.wire import LIST_NEEDED
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient

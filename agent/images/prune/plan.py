@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from agent.base.formatting import format_duration
+from agent.base.text.formatting import format_duration
 from agent.images.wire import ImageUsage, ImageUser, KeptImage
 from agent.records.record import Kind
 

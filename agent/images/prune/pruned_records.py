@@ -9,10 +9,10 @@ from secrets import token_hex
 
 import msgspec
 
-from agent.base.advice import Message
-from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.disks.durable_files import fsync_path, write_atomically
 from agent.base.errors import NotFound, Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message
 from agent.records.record import Record
 
 DIRECTORY = "pruned"

@@ -11,10 +11,10 @@ from functools import partial
 import structlog
 from msgspec.structs import asdict, replace
 
-from agent.base.advice import Message, ctl
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
-from agent.base.exclusion import Exclusion
+from agent.base.jobs.exclusion import Exclusion
+from agent.base.text.advice import Message, ctl
 from agent.config import LiveConfig
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.files.batches import split_into_rounds

@@ -11,8 +11,8 @@ from agent.images.wire import (
     PruneResult,
     UndoResult,
 )
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.files.objects.links import StoredObject, Target, iter_links
 from agent.records.record import Kind
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property
 from typing import NamedTuple
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.files.objects.links import StoredObject, targets_of
 from agent.files.references.graph import Graph
 from agent.files.references.match.path_patterns import PathPatterns

@@ -10,7 +10,7 @@ import hashlib
 from datetime import datetime
 from typing import Any
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.files.objects.links import StoredObject
 from agent.files.references.roots.released_names import USE, ReleasedNames, build_change_releases, build_release_put
 from agent.images.references.links import iter_image_links

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from agent.base.checksums import parse_checksum
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.unused.file_service import FileService

@@ -7,8 +7,8 @@ from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.service import RollbackService
 from agent.images.validation.file_fields import check_filename
 from agent.images.wire import FIND_FILE, ROLL_BACK, Rollback
-from agent.web.audit import Audit
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.audit import Audit
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

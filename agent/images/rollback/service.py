@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from agent.base.advice import Message, Text, ctl, operands
 from agent.base.checksums import parse_checksum
 from agent.base.errors import Conflict, Unavailable
+from agent.base.text.advice import Message, Text, ctl, operands
 from agent.files.file_log import FileEventCause
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
@@ -19,7 +19,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, find_record
 from agent.records.record_schema import Body
 from agent.records.record_store import RecordStore
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 
 
 class RollbackService:

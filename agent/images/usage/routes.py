@@ -10,7 +10,7 @@ from agent.images.wire import (
     LIST_USAGE,
     ImageUsage,
 )
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.base.environment import Clock
-from agent.base.formatting import rfc3339
-from agent.base.wire import steps_of
+from agent.base.api.wire import steps_of
+from agent.base.clock import Clock
+from agent.base.text.formatting import rfc3339
 from agent.copies.platform_commands import delete_image_command
 from agent.files.objects.links import StoredObject
 from agent.files.references.search import ReferenceSearch

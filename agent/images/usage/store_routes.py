@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.config import LiveConfig
 from agent.files.typed_names import resolve_typed_directory
 from agent.files.wire import MEASURE_DIRECTORY, DirectoryUsage
@@ -12,7 +12,7 @@ from agent.images.wire import (
     StoreUsage,
     StoreUsageMeta,
 )
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

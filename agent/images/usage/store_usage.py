@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import Collection
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.files.references.search import ReferenceSearch
 from agent.files.unused.file_service import FileService
 from agent.files.unused.finder import SearchResult

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 import msgspec
 import structlog
 
-from agent.base.advice import Worded
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.persistent_state import PersistentState
+from agent.base.text.advice import Worded
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.files.objects.links import StoredObject, targets_of

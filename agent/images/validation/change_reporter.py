@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from agent.base.advice import Message
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
+from agent.base.text.advice import Message
 from agent.config import LiveConfig
 from agent.files.objects.links import iter_links
 from agent.files.unused.file_service import FileService
@@ -25,7 +25,7 @@ from agent.images.validation.change_warnings import (
 from agent.images.validation.file_roles import FileRole, detect_kind_of, iter_roles, read_start
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
-from agent.web.request_context import RequestContext
+from agent.web.request.context import RequestContext
 
 
 class ChangeReporter:

@@ -14,8 +14,8 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.checksums import parse_checksum
-from agent.base.formatting import join_some
-from agent.base.forms import normalize_uid
+from agent.base.text.formatting import join_some
+from agent.base.text.forms import normalize_uid
 from agent.copies.upload_names import contradicts_name
 from agent.files.file_kinds import declared_size
 from agent.files.objects.filename_fields import iter_filename_fields

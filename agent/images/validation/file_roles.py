@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, detect_kind
 from agent.files.objects.links import NOUNS, label

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
 from agent.base.errors import Conflict, FieldError, Unavailable
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import join_some
 from agent.copies.local.copy_state import Copy
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded

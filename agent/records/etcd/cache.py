@@ -9,9 +9,9 @@ from typing import Any, NamedTuple, cast
 
 import msgspec
 
-from agent.base.advice import Message, ctl
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message, ctl
 from agent.records.change_checks import object_size
 from agent.records.cluster_records import CLUSTER_KINDS
 from agent.records.etcd.compat import complete_references

@@ -12,10 +12,10 @@ import aiohttp
 import msgspec
 import structlog
 
-from agent.base.advice import Worded
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import AgentError
-from agent.base.json_codec import JSON_ERRORS
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Worded
 from agent.records.etcd.cache import ALL_KINDS, Cache, KeyChange
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere

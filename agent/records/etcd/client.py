@@ -13,10 +13,10 @@ from typing import Any, TypeVar
 import aiohttp
 import msgspec
 
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.environment import Clock
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.config.system_files import ETCD_UNIT
 from agent.records.etcd.attempts import Attempts
 from agent.records.etcd.endpoints import Endpoints

@@ -13,9 +13,9 @@ import secrets
 from collections.abc import Sequence
 from functools import partial
 
-from agent.base.advice import Message
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
+from agent.base.text.advice import Message
 from agent.records.etcd.attempts import Attempts
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.client import ATTEMPT_TIMEOUT, COMMIT_TIMEOUT, EtcdClient, no_quorum_reason, time_to_send

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import structlog
 
-from agent.base import file_presence
-from agent.base.advice import Message, Worded, ctl
-from agent.base.disks import DiskHangs, Disks
-from agent.base.durable_files import fsync_path
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks import file_presence
+from agent.base.disks.disks import DiskHangs, Disks
+from agent.base.disks.durable_files import fsync_path
 from agent.base.errors import AgentError
-from agent.base.jobs import JobMonitor
+from agent.base.jobs.monitor import JobMonitor
+from agent.base.text.advice import Message, Worded, ctl
 from agent.base.threads import Threads
 from agent.records.backup_directory import BackupDirectory, backup_name
 from agent.records.etcd.cache import Cache

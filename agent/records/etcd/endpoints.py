@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.records.etcd.messages import ListedMember
 from agent.records.etcd.tls import proxy_url
 from agent.tls.cluster_members import Head

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
-from agent.base.json_codec import JSON_ERRORS
 
 
 class NoQuorum(Unavailable):

@@ -13,9 +13,9 @@ from typing import Any
 import msgspec
 import structlog
 
-from agent.base.advice import Worded
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Worded
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import QuotaExceeded
 from agent.records.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import hashlib
 
-from agent.base.advice import Message, Text, ctl
 from agent.base.errors import AgentError, Conflict, NotFound
+from agent.base.text.advice import Message, Text, ctl
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import Compacted
 from agent.records.etcd.key_layout import KeyLayout

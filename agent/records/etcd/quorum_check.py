@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable
 
 import structlog
 
-from agent.base.advice import Worded
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.loops import Loop, Loops, seconds_until_next
+from agent.base.jobs.loops import Loop, Loops, seconds_until_next
+from agent.base.text.advice import Worded
 from agent.records.cluster_records import CLUSTER_KINDS
 from agent.records.etcd.cache import ALL_KINDS, Cache
 from agent.records.etcd.cache_watcher import CacheWatcher

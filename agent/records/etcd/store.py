@@ -11,11 +11,11 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Text
-from agent.base.disks import Disks
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.loops import Loops, run_forever
+from agent.base.jobs.loops import Loops, run_forever
+from agent.base.text.advice import Text
 from agent.records.commit_gate import CommitGate
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.cache_watcher import CacheWatcher

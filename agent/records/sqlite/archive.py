@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from agent.base import file_presence
-from agent.base.advice import Message
-from agent.base.durable_files import fsync_path
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message
 from agent.records.record import Kind, Record
 from agent.records.record_store import ReleaseBuilder
 from agent.records.sqlite import compat

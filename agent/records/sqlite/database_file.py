@@ -12,11 +12,11 @@ from urllib.parse import quote
 
 import structlog
 
-from agent.base import file_presence
-from agent.base.disk_usage import read_disk_usage
-from agent.base.durable_files import fsync_path
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import fsync_path
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
-from agent.base.versions import describe_unsupported
+from agent.base.host.versions import describe_unsupported
 from agent.records.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
 
 log = structlog.get_logger()

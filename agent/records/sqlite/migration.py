@@ -12,9 +12,9 @@ from pathlib import Path
 
 import structlog
 
-from agent.base import file_presence
-from agent.base.advice import Message, ctl
+from agent.base.disks import file_presence
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, ctl
 from agent.records.backup_directory import BackupDirectory
 from agent.records.sqlite import archive, compat
 from agent.records.sqlite.database_file import companion_path, connect, copy_database, database_size, finish_restore

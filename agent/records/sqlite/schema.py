@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from agent.base.advice import Message, ctl
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.api.json_codec import JSON_ERRORS
+from agent.base.text.advice import Message, ctl
 from agent.records.file_references import find_record_references
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 

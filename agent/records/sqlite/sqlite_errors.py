@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import sqlite3
 
-from agent.base.advice import Message, Text
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, Text
 
 
 class DatabaseDamaged(Unavailable):

@@ -8,9 +8,9 @@ from functools import partial
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, ctl, operands
 from agent.base.errors import TimedOut
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message, Text, ctl, operands
+from agent.base.text.service_names import short_name
 from agent.services.state.advice import journal_command
 from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, join_short_names
 from agent.systemd.unit_manager import SystemdUnitManager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 from agent.services.actions import messages
 from agent.services.actions.request import is_enabled_own_unit
 from agent.services.state.advice import systemctl

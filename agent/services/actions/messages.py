@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.base.advice import Command, Message, Text, command, operands
 from agent.base.errors import AgentError
+from agent.base.text.advice import Command, Message, Text, command, operands
 from agent.services.state.advice import DAEMON_RELOAD, agent_command, systemctl
 from agent.services.state.failure_cause import describe_cause
 from agent.services.state.slow_stops import advise_ending_wait, describe_stop_wait

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import structlog
 
-from agent.base.advice import Message, command
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message, command
+from agent.base.text.service_names import short_name
 from agent.config import ConfigError
 from agent.services.actions.request import OWN_JOBS
 from agent.services.state.unit_status import OWN_UNIT

@@ -9,8 +9,8 @@ from typing import Any
 from msgspec import Struct
 
 from agent.base.errors import FieldError
-from agent.base.forms import split_list
-from agent.base.service_names import short_name
+from agent.base.text.forms import split_list
+from agent.base.text.service_names import short_name
 from agent.config.system_files import ETCD_UNIT
 from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT
 from agent.services.table.selection import raise_for_errors, select_units

@@ -12,10 +12,10 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.jobs import JobMonitor
-from agent.base.service_names import short_name
+from agent.base.jobs.monitor import JobMonitor
+from agent.base.text.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.actions.runner import ActionRunner
 from agent.services.saved_state import InterruptedRequest, SavedStateFile

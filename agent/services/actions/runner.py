@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 import structlog
 
-from agent.base.advice import Message, Text, Worded
-from agent.base.environment import Clock
+from agent.base.api.wire import steps_of
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut
-from agent.base.service_names import short_name
-from agent.base.wire import steps_of
+from agent.base.text.advice import Message, Text, Worded
+from agent.base.text.service_names import short_name
 from agent.services.actions import messages
 from agent.services.actions.affected_units import AffectedUnits, PropagationResult, find_affected, wait_for_affected
 from agent.services.actions.enablement import UnitFileActions

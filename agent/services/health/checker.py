@@ -8,11 +8,11 @@ from functools import partial
 
 import structlog
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError
-from agent.base.jobs import JobMonitor
-from agent.base.loops import retry_delay, run_forever
-from agent.base.service_names import full_name, short_name
+from agent.base.jobs.loops import retry_delay, run_forever
+from agent.base.jobs.monitor import JobMonitor
+from agent.base.text.service_names import full_name, short_name
 from agent.config import CheckConfig, LiveConfig
 from agent.services.health.check_state import (
     CheckState,

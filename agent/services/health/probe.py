@@ -14,8 +14,8 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from typing_extensions import override
 
 from agent import __version__
-from agent.base.disks import Disks
-from agent.base.observed_time import observed_timeout
+from agent.base.disks.disks import Disks
+from agent.base.jobs.observed_time import observed_timeout
 from agent.config import CheckConfig
 from agent.services.health.check_state import ProbeResult
 from agent.services.health.udp_probes import probe_udp

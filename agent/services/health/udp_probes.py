@@ -18,7 +18,7 @@ from urllib.parse import SplitResult
 
 from aiohttp.abc import ResolveResult
 
-from agent.base.observed_time import observed_timeout
+from agent.base.jobs.observed_time import observed_timeout
 from agent.config.check_targets import dns_question, tftp_file
 from agent.services.health.check_state import ProbeResult
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
-from agent.base.formatting import strip_colours
+from agent.base.text.formatting import strip_colours
 from agent.services.journal.invocations import Entry, time_of
 
 MAX_LINE_LENGTH = 300

@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 import structlog
 
-from agent.base.advice import Worded
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError
-from agent.base.jobs import JobMonitor
-from agent.base.service_names import short_name
+from agent.base.jobs.monitor import JobMonitor
+from agent.base.text.advice import Worded
+from agent.base.text.service_names import short_name
 from agent.services.journal.excerpt import Excerpt
 from agent.services.journal.last_lines import START_SLACK, LastLines
 from agent.services.journal.no_cause import NO_CAUSE

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 
 NO_CAUSE = Message("the journal shows no clear cause, but the daemon may have its own log file")
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
-from agent.base.advice import Command, Message
+from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import DependencyFailed, Unavailable
-from agent.base.formatting import strip_colours
-from agent.base.json_codec import JSON_ERRORS
+from agent.base.text.advice import Command, Message
+from agent.base.text.formatting import strip_colours
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
 from agent.log.journal_query import (
@@ -21,7 +21,7 @@ from agent.log.journal_query import (
     unit_journal_command,
 )
 from agent.services.journal.invocations import ENTRY_FIELDS
-from agent.web.event_streams import MAX_EVENT_BYTES
+from agent.web.connections.event_streams import MAX_EVENT_BYTES
 
 _FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"

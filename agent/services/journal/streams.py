@@ -13,7 +13,7 @@ from agent.log.journal_query import (
     unit_journal_command,
 )
 from agent.services.journal.reader import check_readable, next_entry, run_journalctl
-from agent.web.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, Chunks, encode_event
+from agent.web.connections.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, Chunks, encode_event
 
 MAX_READERS = 8
 """Streams at the same time. Each has a process."""

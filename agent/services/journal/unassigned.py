@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from agent.base.service_names import short_name
+from agent.base.text.service_names import short_name
 from agent.services.journal.invocations import Entry, Invocation, time_of
 
 _MAX_IDENTIFIERS = 10

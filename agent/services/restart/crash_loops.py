@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.systemd.units import Unit
 
 CRASH_LOOP_WINDOW = 600.0

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
-from agent.base.advice import Worded
 from agent.base.errors import TimedOut, Unavailable
+from agent.base.text.advice import Worded
 from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_reading
 from agent.services.state.unit_status import ONE_SHOT, is_enabled, join_short_names

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from agent.base.outage import Outage
+from agent.base.jobs.outage import Outage
 from agent.services.restart.crash_loops import CRASH_LOOP_RESTARTS, CRASH_LOOP_WINDOW
 from agent.services.state.unit_status import has_failed_result
 from agent.systemd.units import Unit

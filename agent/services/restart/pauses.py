@@ -6,11 +6,11 @@ import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from agent.base.advice import Message, Text, moment
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message, Text, moment
+from agent.base.text.formatting import rfc3339
+from agent.base.text.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.saved_state import ALL_SERVICES, SavedStateFile
 

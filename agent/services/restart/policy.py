@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.config import ServicesConfig
 from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, is_enabled, join_short_names
 from agent.systemd.units import Unit, UnitDetails

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import structlog
 
-from agent.base.advice import Message, Text, Worded
 from agent.base.errors import AgentError, TimedOut, Unavailable
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message, Text, Worded
+from agent.base.text.service_names import short_name
 from agent.services.saved_state import PropagatedStop, SavedStateFile
 from agent.services.state.advice import agent_command
 from agent.systemd.stop_causes import StopCause

@@ -9,10 +9,10 @@ from functools import partial
 
 import structlog
 
-from agent.base.advice import Message, Worded
-from agent.base.environment import Clock
-from agent.base.jobs import JobFailed, JobMonitor
-from agent.base.service_names import short_name
+from agent.base.clock import Clock
+from agent.base.jobs.monitor import JobFailed, JobMonitor
+from agent.base.text.advice import Message, Worded
+from agent.base.text.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures

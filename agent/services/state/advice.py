@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import CTL, Command, Message, Text, command, ctl, operands
-from agent.base.service_names import short_name
+from agent.base.text.advice import CTL, Command, Message, Text, command, ctl, operands
+from agent.base.text.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.services.state.facts import Permission, ServiceFacts
 from agent.services.state.slow_stops import KILL, SLOW_STOP, advise_ending_wait

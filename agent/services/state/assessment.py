@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.base.advice import Command, Message, Text
+from agent.base.text.advice import Command, Message, Text
 from agent.doctor.finding import Level
 from agent.services.state.advice import (
     advise_on_silence,

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.systemd.units import SystemdSilent, Trigger, Unit
 
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, command, ctl
-from agent.base.formatting import format_duration, join_some
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message, Text, command, ctl
+from agent.base.text.formatting import format_duration, join_some
+from agent.base.text.service_names import short_name
 from agent.config.system_files import ETCD_UNIT
 from agent.doctor.finding import Finding, Level
 from agent.doctor.ignored import compute_id

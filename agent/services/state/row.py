@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from agent.base.formatting import rfc3339
-from agent.base.service_names import short_name
-from agent.base.wire import steps_of
+from agent.base.api.wire import steps_of
+from agent.base.text.formatting import rfc3339
+from agent.base.text.service_names import short_name
 from agent.services.state.advice import possible_actions
 from agent.services.state.assessment import assess
 from agent.services.state.facts import ServiceFacts

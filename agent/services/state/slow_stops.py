@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from datetime import UTC, datetime
 
-from agent.base.advice import Message, command, moment, operands
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, command, moment, operands
+from agent.base.text.formatting import rfc3339
 from agent.systemd.units import Unit
 
 SLOW_STOP = 5.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.base.service_names import short_name
+from agent.base.text.service_names import short_name
 from agent.systemd.units import ENABLED_STATES, KNOWN_FREEZER_STATES, KNOWN_STATES, Unit
 
 OWN_UNIT = "clusterware-head-agent.service"

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from agent.base.advice import Message, Worded
+from agent.base.text.advice import Message, Worded
 from agent.doctor.finding import Level
 from agent.services.restart.incidents import Incidents
 from agent.services.state.assessment import Assessment

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from agent.base.service_names import short_name
+from agent.base.text.service_names import short_name
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service
 from agent.services.wire import Service

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from agent.base.advice import Message, Text
 from agent.base.errors import FieldError, InvalidValue
-from agent.base.service_names import describe_unknown, find_units, full_name, is_pattern
+from agent.base.text.advice import Message, Text
+from agent.base.text.service_names import describe_unknown, find_units, full_name, is_pattern
 
 _MAX_ERRORS = 20
 """The most errors in one answer."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from agent.base.advice import Text
-from agent.base.environment import Clock
+from agent.base.clock import Clock
+from agent.base.text.advice import Text
 from agent.services.permissions import Permissions
 from agent.services.restart.crash_loops import CrashLoopDetector
 from agent.services.restart.incidents import Incidents

@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 
 import structlog
 
-from agent.base.advice import Message, Text, Worded
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
-from agent.base.outage import Outage
-from agent.base.service_names import describe_unknown, find_units, short_name
+from agent.base.jobs.outage import Outage
+from agent.base.text.advice import Message, Text, Worded
+from agent.base.text.service_names import describe_unknown, find_units, short_name
 from agent.services.state.advice import advise_on_disconnection, advise_on_silence
 from agent.services.table.selection import parse_services, unknown_names
 from agent.systemd.unit_manager import SystemdUnitManager

@@ -14,9 +14,9 @@ import structlog
 from aiohttp import web
 from msgspec.structs import replace
 
-from agent.base.advice import Message, new_token_command
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Forbidden, Unauthorized, Unavailable
+from agent.base.text.advice import Message, new_token_command
 from agent.config import LiveConfig
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import (
@@ -28,10 +28,10 @@ from agent.tls.peer_authentication import (
     normalize_address,
 )
 from agent.tls.peer_certificate import PeerCertificate
-from agent.web.listener import peer_uid
-from agent.web.request_context import Caller
+from agent.web.connections.listener import peer_uid
+from agent.web.request.context import Caller
+from agent.web.request.token_claims import VerifyToken, advise_new_token, check_permission
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import VerifyToken, advise_new_token, check_permission
 
 log = structlog.get_logger()
 

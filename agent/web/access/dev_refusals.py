@@ -7,10 +7,10 @@ from pathlib import Path
 
 from aiohttp import web
 
-from agent.base.advice import Command, Message, command
 from agent.base.errors import AgentError
+from agent.base.text.advice import Command, Message, command
 from agent.config.mode import Mode
-from agent.web.request_context import read_body
+from agent.web.request.context import read_body
 
 _MAX_SOCKET_PATH = 107
 """The bytes that fit into `sun_path` (unix(7))."""

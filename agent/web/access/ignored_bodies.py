@@ -8,8 +8,8 @@ from contextlib import suppress
 from urllib.parse import parse_qsl
 
 from agent.base.errors import BadRequest, InvalidValue
-from agent.base.forms import decode_text, parse_boolean
-from agent.web.request_context import is_absent_body, parse_object
+from agent.base.text.forms import decode_text, parse_boolean
+from agent.web.request.context import is_absent_body, parse_object
 from agent.web.router import SCOPE, Route
 
 _REMARKS = (

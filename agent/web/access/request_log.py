@@ -12,18 +12,18 @@ from typing import Any
 import structlog
 from aiohttp import web
 
-from agent.base.advice import Worded
 from agent.base.errors import AgentError
-from agent.base.forms import YES
-from agent.base.outage import RepeatedRefusals
+from agent.base.jobs.outage import RepeatedRefusals
+from agent.base.text.advice import Worded
+from agent.base.text.forms import YES
 from agent.base.threads import USER_DATABASE
 from agent.config import LiveConfig
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
-from agent.web.forwarding import OPERATOR_HEADER, parse_operator
-from agent.web.request_context import Caller
+from agent.web.cluster.forwarding import OPERATOR_HEADER, parse_operator
+from agent.web.request.context import Caller
+from agent.web.request.token_claims import MissingPermission, RejectedToken
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import MissingPermission, RejectedToken
 
 log = structlog.get_logger()
 

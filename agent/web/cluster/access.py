@@ -7,9 +7,9 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from agent.base import errors
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.peers.messages import PeerClient
-from agent.web.cluster_scope import ListHeads
+from agent.web.cluster.scope import ListHeads
 
 
 class ClusterAccess(Struct, frozen=True):

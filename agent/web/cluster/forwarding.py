@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from agent.base.advice import Message, head
+from agent.base.api.wire import QUESTION_HEADER
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
-from agent.base.wire import QUESTION_HEADER
+from agent.base.text.advice import Message, head
 from agent.config import Config
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient, PeerResponse
-from agent.web.event_streams import EVENT_STREAM_TYPE, split_at_events
-from agent.web.request_context import RequestContext, Result, is_absent_body, parse_object, read_body
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE, split_at_events
+from agent.web.request.context import RequestContext, Result, is_absent_body, parse_object, read_body
 from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"

@@ -9,13 +9,13 @@ from uuid import uuid4
 
 from msgspec import Raw
 
-from agent.base.advice import Message, head
+from agent.base.api.wire import QUESTION_HEADER
 from agent.base.errors import AgentError, Forbidden, InvalidValue
-from agent.base.wire import QUESTION_HEADER
+from agent.base.text.advice import Message, head
 from agent.peers.head_status import HeadState
 from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient
-from agent.web.forwarding import operator_headers
-from agent.web.request_context import RequestContext, Result
+from agent.web.cluster.forwarding import operator_headers
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import API_PREFIX, SCOPE, Route
 
 SCOPES = ("head", "cluster")

@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.tls.limits import BUFFER_BYTES
-from agent.web.connection_limits import ConnectionLimiter, ConnectionLimits
+from agent.web.connections.limits import ConnectionLimiter, ConnectionLimits
 
 KEEPALIVE_TIMEOUT = 75.0
 """Seconds after which an idle connection is closed."""

@@ -14,10 +14,10 @@ from typing import Any
 import structlog
 from aiohttp import web
 
+from agent.base.api.json_codec import encode_json
 from agent.base.errors import AgentError, Forbidden, Unavailable
-from agent.base.json_codec import encode_json
 from agent.tls.cluster_members import ClusterMembers
-from agent.web.connections import HttpConnection
+from agent.web.connections.connection import HttpConnection
 
 log = structlog.get_logger()
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 import structlog
 
 from agent.tls.limits import ADMIT_LARGE_HANDSHAKE, HANDSHAKE_TIMEOUT
-from agent.web.connections import HttpConnection
+from agent.web.connections.connection import HttpConnection
 
 log = structlog.get_logger()
 

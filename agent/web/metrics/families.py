@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Sized
 
 from prometheus_client.metrics_core import Metric
 
-from agent.web.connection_limits import ConnectionLimits
-from agent.web.exposition import counter, gauge, histogram
-from agent.web.http_metrics import HttpMetrics
+from agent.web.connections.limits import ConnectionLimits
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.metrics.exposition import counter, gauge, histogram
 
 
 async def request_metrics(http: HttpMetrics, limits: ConnectionLimits, event_streams: Sized) -> AsyncIterator[Metric]:

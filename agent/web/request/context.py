@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar, cast
 import msgspec
 from aiohttp import web
 
-from agent.base.endpoint import Data
+from agent.base.api.endpoint import Data
 from agent.base.errors import (
     AgentError,
     BadRequest,
@@ -23,12 +23,12 @@ from agent.base.errors import (
     PreconditionFailed,
     Unavailable,
 )
-from agent.base.forms import FormError, decode_text, parse_boolean
+from agent.base.text.forms import FormError, decode_text, parse_boolean
 from agent.config.values import ValueType
-from agent.web.event_streams import EVENT_STREAM_TYPE, EventStreams
-from agent.web.http_metrics import HttpMetrics
-from agent.web.token_claims import Claims
-from agent.web.transfers import OpenTransfers
+from agent.web.connections.event_streams import EVENT_STREAM_TYPE, EventStreams
+from agent.web.connections.transfers import OpenTransfers
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.token_claims import Claims
 
 T = TypeVar("T")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NotRequired, TypedDict
 
-from agent.web.request_context import RequestContext
+from agent.web.request.context import RequestContext
 
 PLAN_OF_FILES_FACTOR = 16
 """A multiple of `api.max_body`."""

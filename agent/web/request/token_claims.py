@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.base.advice import Command, Message, Text, ctl, new_token_command
 from agent.base.errors import Forbidden, Unauthorized
-from agent.base.forms import UID_PATTERN
+from agent.base.text.advice import Command, Message, Text, ctl, new_token_command
+from agent.base.text.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
 
 ADMIN_PERMISSION = "HeadsWrite"

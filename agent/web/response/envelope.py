@@ -10,11 +10,11 @@ from typing import Any
 from aiohttp import web
 
 from agent.base import errors
-from agent.base.json_codec import encode_json
+from agent.base.api.json_codec import encode_json
 from agent.tls.limits import BUFFER_BYTES
-from agent.web.http_metrics import HttpMetrics
-from agent.web.long_lists import iter_json
-from agent.web.request_context import Result
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.context import Result
+from agent.web.response.long_lists import iter_json
 
 HTTP_STATUS: dict[type[errors.AgentError], int] = {
     errors.BadRequest: 400,

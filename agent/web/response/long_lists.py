@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import Raw, Struct, structs
 
-from agent.base.json_codec import encode_json
+from agent.base.api.json_codec import encode_json
 
 ITEMS_PER_PIECE = 1000
 _MAX_DEPTH = 3

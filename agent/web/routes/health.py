@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from agent.base.advice import Text
-from agent.base.disks import Disks
-from agent.base.environment import Dependency
+from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Unavailable
-from agent.base.loops import Loops
-from agent.web.request_context import RequestContext, Result
+from agent.base.jobs.dependency import Dependency
+from agent.base.jobs.loops import Loops
+from agent.base.text.advice import Text
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from agent.web.wire import HEALTH, READINESS, DependencyStatus, RunningLoops
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from agent.base.endpoint import Endpoint
-from agent.web.exposition import MetricSource, collect_metrics, encode_metrics
-from agent.web.request_context import RequestContext, Result
+from agent.base.api.endpoint import Endpoint
+from agent.web.metrics.exposition import MetricSource, collect_metrics, encode_metrics
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 

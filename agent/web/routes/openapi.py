@@ -11,13 +11,13 @@ from typing import Any
 import msgspec
 
 from agent import __version__
-from agent.base.advice import AdviceStep
-from agent.base.endpoint import Endpoint
-from agent.web.cluster_scope import SCOPES, ClusterScopeMeta
-from agent.web.error_codes import ERROR_CODES
-from agent.web.file_response import FILE_TYPE
-from agent.web.request_context import RequestContext, Result
+from agent.base.api.endpoint import Endpoint
+from agent.base.text.advice import AdviceStep
+from agent.web.cluster.scope import SCOPES, ClusterScopeMeta
+from agent.web.request.context import RequestContext, Result
+from agent.web.response.error_codes import ERROR_CODES
 from agent.web.router import SCOPE, Route, RouteAccess
+from agent.web.transfer.file_response import FILE_TYPE
 
 _DESCRIPTION = (
     "The agent's Unix socket opens every route except those with x-access `other-head`. Routes with `local` answer "

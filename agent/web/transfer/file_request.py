@@ -14,9 +14,9 @@ from aiohttp.http import HttpProcessingError
 
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.errors import BadRequest, ContentTooLarge, InvalidValue
-from agent.base.forms import decode_text
-from agent.web.digests import check_digests, parse_digests
-from agent.web.request_context import RequestContext, explain_body_errors, invite_body, parse_object
+from agent.base.text.forms import decode_text
+from agent.web.request.context import RequestContext, explain_body_errors, invite_body, parse_object
+from agent.web.transfer.digests import check_digests, parse_digests
 
 IDLE_TIMEOUT = 60.0
 """Seconds without a byte after which an upload has failed."""

@@ -16,9 +16,9 @@ from typing import Protocol
 import structlog
 from aiohttp import web
 
-from agent.base.advice import Worded
 from agent.base.errors import AgentError, PreconditionFailed, RangeNotSatisfiable
-from agent.web.request_context import RequestContext, Result
+from agent.base.text.advice import Worded
+from agent.web.request.context import RequestContext, Result
 
 log = structlog.get_logger()
 

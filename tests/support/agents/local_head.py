@@ -20,12 +20,11 @@ from typing import Any
 from msgspec import structs
 
 from agent.app.build import AgentComponents, build_agent, build_runtime
-from agent.base.clock import SystemClock
-from agent.base.disks import Disks
-from agent.base.endpoint import Endpoint
-from agent.base.environment import Clock
-from agent.base.loops import BackgroundTasks
-from agent.base.starvation import ThreadUsage
+from agent.base.api.endpoint import Endpoint
+from agent.base.clock import Clock, SystemClock
+from agent.base.disks.disks import Disks
+from agent.base.host.starvation import ThreadUsage
+from agent.base.jobs.loops import BackgroundTasks
 from agent.config import LiveConfig, load
 from agent.config.mode import Mode
 from agent.heartbeat.message import HeartbeatMessage
@@ -37,7 +36,7 @@ from agent.systemd.units import JobType, UnitEvent, UnitManager, UnitSnapshot
 from agent.tls.client_contexts import unverified_context
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
-from agent.web.request_context import RequestContext, Result
+from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from agent.web.server import run_server
 from tests.support.agents.agent_client import AgentClient

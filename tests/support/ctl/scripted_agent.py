@@ -17,7 +17,7 @@ import msgspec
 from typing_extensions import override
 
 from agent import __version__
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 
 Envelope = tuple[int, Any]
 """An HTTP status and the JSON of an answer."""

@@ -9,7 +9,7 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
-from agent.base.names import ETCD_UNIT
+from agent.base.host.names import ETCD_UNIT
 from agent.cluster.etcd_member.child import EtcdChild
 from agent.systemd.units import JobType
 from tests.support.etcd.program import ETCD

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding_log import FindingLog
 from agent.doctor.ignored import IgnoredFindings

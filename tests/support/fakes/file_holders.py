@@ -7,9 +7,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from agent.base.advice import Text
 from agent.base.checksums import Checksum
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Text
 from agent.copies.holders.inventory import OwnInventory
 from agent.copies.holders.surveyor import HolderSurveyor
 from agent.copies.local.copy_state import Copy, CopyReading, FileStamp, FoundFile, ReadFailure, judge_copy

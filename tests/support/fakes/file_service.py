@@ -9,7 +9,7 @@ from typing import Any
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
+from agent.base.jobs.loops import Loops
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore

@@ -8,9 +8,9 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from itertools import count
 
-from agent.base.advice import Command
-from agent.base.disk_usage import DiskUsage
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Command
 from agent.files.disk.permission_problems import tree_access_command
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile

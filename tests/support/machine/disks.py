@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 
 DISKS = Disks(state=Path("/proc"), store=Path("/proc"))
 """They never hang, and a probe writes nothing."""

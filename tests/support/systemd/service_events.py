@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 from agent.base.errors import NotFound
-from agent.base.service_names import describe_unknown
+from agent.base.text.service_names import describe_unknown
 from agent.services.table.events import ServiceEvents
 
 

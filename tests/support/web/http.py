@@ -16,13 +16,13 @@ from typing_extensions import override
 
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections
+from agent.web.access.authorization import Authorizer
 from agent.web.application import ApiApplication
-from agent.web.authorization import Authorizer
-from agent.web.cluster_access import ClusterAccess
-from agent.web.connection_limits import ConnectionLimits
-from agent.web.event_streams import EventStreams
-from agent.web.http_metrics import HttpMetrics
-from agent.web.request_context import Caller
+from agent.web.cluster.access import ClusterAccess
+from agent.web.connections.event_streams import EventStreams
+from agent.web.connections.limits import ConnectionLimits
+from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.context import Caller
 from agent.web.router import Route
 from agent.web.server import REQUEST_TIMEOUT_AT_STOP, run_server
 from tests.support.web.openapi_check import checking

@@ -13,8 +13,8 @@ from referencing import Registry
 from referencing.jsonschema import DRAFT202012
 
 from agent.base.errors import MethodNotAllowed, NotFound
-from agent.web.openapi import cached_document
 from agent.web.router import API_PREFIX
+from agent.web.routes.openapi import cached_document
 from tests.support.web.routes import ROUTES
 from tests.support.web.routing import Routing
 

@@ -9,8 +9,8 @@ from inspect import signature
 from agent.compat.routes import with_old_names
 from agent.config import Config, LiveConfig
 from agent.heads.sole_files import SoleFiles
-from agent.web.openapi import with_document
 from agent.web.router import Route
+from agent.web.routes.openapi import with_document
 from tests.support.machine.disks import DISKS
 
 _MODULES = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl
 from agent.config import ConfigError, load
 from agent.ctl.commands.config import views
 from agent.ctl.commands.config.results import CheckedConfig

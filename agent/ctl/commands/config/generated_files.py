@@ -9,12 +9,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base import file_presence, selinux
-from agent.base.advice import Command, Message, ctl, systemctl
-from agent.base.durable_files import write_atomically
+from agent.base.disks import file_presence
+from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.base.forms import FormError
-from agent.base.installation import IS_PIP
+from agent.base.host import selinux
+from agent.base.host.installation import IS_PIP
+from agent.base.text.advice import Command, Message, ctl, systemctl
+from agent.base.text.forms import FormError
 from agent.config import Config, ConfigError, system_files
 from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, IGNORE_BACKUP_MARK, AutoValues, render_auto
 from agent.config.loader import find_auto_keys, read_auto, read_text

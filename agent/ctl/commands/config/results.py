@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Command, Text
+from agent.base.text.advice import Command, Text
 from agent.config import Config, ConfigError
 from agent.config.description import Setting
 from agent.ctl.display.errors import CliError

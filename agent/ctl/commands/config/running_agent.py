@@ -12,7 +12,7 @@ from pathlib import Path
 
 from agent import __version__
 from agent.app.wire import SHOW_CONFIG
-from agent.base.advice import Command, Message
+from agent.base.text.advice import Command, Message
 from agent.config import Config, ConfigError, system_files
 from agent.config.loader import read_auto
 from agent.ctl.client.api import request

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.config.description import Setting
 from agent.ctl.commands.config.results import AppliedConfig, CheckedConfig, ShownConfig
 from agent.ctl.display.blocks import Block, Labelled, Line, Table, Verbatim

@@ -6,8 +6,8 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.base.advice import Message, ctl, moment
-from agent.base.formatting import format_bytes, join_some
+from agent.base.text.advice import Message, ctl, moment
+from agent.base.text.formatting import format_bytes, join_some
 from agent.ctl.commands.database.results import Restoration, RestoreProposal, SavedFile
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
 from agent.ctl.display.formats import format_count

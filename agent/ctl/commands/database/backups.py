@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 
-from agent.base.advice import Message, ctl
 from agent.base.errors import InvalidValue
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.database import backup_views as views

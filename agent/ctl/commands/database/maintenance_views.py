@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Message, ctl
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import format_bytes
 from agent.ctl.commands.database.backup_views import mention_backup
 from agent.ctl.display.blocks import Block, Line, Prose, Table
 from agent.ctl.display.formats import format_count

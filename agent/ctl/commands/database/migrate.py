@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.cluster.wire import FORM_CLUSTER, MigrationResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request

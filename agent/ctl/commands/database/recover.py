@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Message, Text, ctl, head, new_token_command
+from agent.base.text.advice import Message, Text, ctl, head, new_token_command
 from agent.cluster.wire import RECOVER, RecoveryResult
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from agent.base.advice import Message, ctl, operands
+from agent.base.text.advice import Message, ctl, operands
 from agent.ctl.client.api import decode, request
 from agent.ctl.commands.database import backup_views as views
 from agent.ctl.commands.database.results import SavedFile

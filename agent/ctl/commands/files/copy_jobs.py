@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Message
-from agent.base.endpoint import Body, Endpoint
+from agent.base.api.endpoint import Body, Endpoint
+from agent.base.text.advice import Message
 from agent.copies.wire import CANCEL_JOB, SHOW_JOB, JobStatus, Outcome
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Message, Text, ctl, head
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, Text, ctl, head
+from agent.base.text.formatting import format_bytes
 from agent.copies.wire import CopyAction, CopyState, Outcome
 from agent.ctl.commands.files.results import Copies, SyncPlan, is_usable
 from agent.ctl.display.blocks import Block, Prose, Table

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
-from agent.base.advice import Message, Text, ctl, head
-from agent.base.formatting import format_bytes, join_some
+from agent.base.text.advice import Message, Text, ctl, head
+from agent.base.text.formatting import format_bytes, join_some
 from agent.ctl.commands.shared.unasked_heads import format_unasked
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim
 from agent.ctl.display.formats import format_count

@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 from argparse import ArgumentParser
 
-from agent.base.argparse_internals import Subparsers
-from agent.base.forms import FormError, doubt_rate, parse_rate
+from agent.base.arguments.argparse_internals import Subparsers
+from agent.base.text.forms import FormError, doubt_rate, parse_rate
 from agent.ctl.commands.files.copies import sync, verify
 from agent.ctl.commands.files.remove import remove_files
 from agent.ctl.commands.files.store import accept_empty, list_missing, list_references, list_unused, show_usage

@@ -7,7 +7,7 @@ from functools import partial
 from posixpath import normpath
 from typing import Any
 
-from agent.base.formatting import join_some
+from agent.base.text.formatting import join_some
 from agent.ctl.client.api import request
 from agent.ctl.client.cleanup_wait import CleanupWait
 from agent.ctl.client.connection import AgentEndpoint

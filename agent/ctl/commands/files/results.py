@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.copies.wire import CopyState, Outcome
 from agent.files.wire import (
     DirectoryUsage,

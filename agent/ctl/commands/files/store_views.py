@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Message, command, ctl
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, command, ctl
+from agent.base.text.formatting import join_some
 from agent.ctl.commands.files.results import MissingFiles, References
 from agent.ctl.display.blocks import Block, Line, Prose, Table
 from agent.ctl.display.formats import format_count

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from posixpath import commonpath, dirname
 
-from agent.base.advice import Message, ctl
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import file_line
 from agent.ctl.commands.files.results import Deletion, DeletionPlan, Restoration
 from agent.ctl.commands.files.unused_views import MAX_UNFOLDED

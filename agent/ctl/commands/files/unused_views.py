@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import UNSET
 
-from agent.base.advice import Message, ctl, operands
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import format_bytes
 from agent.ctl.commands.files.kept_views import (
     USAGE_HINT,
     file_line,

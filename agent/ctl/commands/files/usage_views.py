@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Message, ctl, operands
-from agent.base.formatting import format_bytes, join_some
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import format_bytes, join_some
 from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line
 from agent.ctl.commands.files.results import DirectoryListing, DiskShares
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from agent.base.advice import Message, head, systemctl
+from agent.base.text.advice import Message, head, systemctl
 from agent.config import ConfigError, load
 from agent.config.system_files import AGENT_UNIT
 from agent.ctl.client.api import decode, request

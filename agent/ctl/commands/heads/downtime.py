@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from agent.base.advice import Message, ctl, head
+from agent.base.text.advice import Message, ctl, head
 from agent.ctl.client.api import request
 from agent.ctl.commands.heads import views
 from agent.ctl.commands.heads.lookup import find_uid

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from agent.base.advice import Message, Text, head
+from agent.base.text.advice import Message, Text, head
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import ApiResponse, decode, request
 from agent.ctl.client.restart_wait import wait_for_restart

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Command, Message, ctl, head, operands
+from agent.base.text.advice import Command, Message, ctl, head, operands
 from agent.ctl.commands.heads.results import CompromisedEviction, DownEviction, DownEvictionPlan, HeadEviction
 from agent.ctl.commands.heads.views import tabulate_down
 from agent.ctl.commands.shared.ending_tokens import describe_tokens

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from agent.base.advice import Message, head
-from agent.base.head_names import name_heads
+from agent.base.text.advice import Message, head
+from agent.base.text.head_names import name_heads
 from agent.ctl.client.api import decode, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.head_lookup import find_head
 from agent.ctl.commands.shared.options import Arguments

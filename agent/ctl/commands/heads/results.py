@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.ctl.display.blocks import Line
 from agent.heads.sole_files import SoleFiles
 from agent.heads.wire import DownHead, HeadSummary, KeptHead, RecordSource

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from urllib.parse import urlsplit
 
-from agent.base.advice import Message, ctl, head, moment
+from agent.base.text.advice import Message, ctl, head, moment
 from agent.ctl.commands.heads.results import DownList, HeadList
 from agent.ctl.commands.shared.head_states import STATE_ORDER
 from agent.ctl.commands.shared.sole_files import describe_sole_files

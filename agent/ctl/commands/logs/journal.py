@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from agent.base.advice import Command, Message
+from agent.base.text.advice import Command, Message
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.head_lookup import find_head
 from agent.ctl.client.service_lookup import find_logged_units

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 
-from agent.base.forms import normalize_uid
+from agent.base.text.forms import normalize_uid
 from agent.ctl.commands.logs.journal import show_logs
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.options import add_since_option

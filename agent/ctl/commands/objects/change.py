@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 from msgspec import structs
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects import views

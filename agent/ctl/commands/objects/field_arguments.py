@@ -6,8 +6,8 @@ import json
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from agent.base.advice import Command, ctl
 from agent.base.checksums import Checksum, parse_checksum
+from agent.base.text.advice import Command, ctl
 from agent.ctl.commands.objects.lookup import get_object
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
 from agent.ctl.commands.objects.upload.input_file import STANDARD_INPUT, open_local_file

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from agent.base.advice import Message, Part, Text, ctl, head, moment
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, Part, Text, ctl, head, moment
+from agent.base.text.formatting import format_bytes
 from agent.boot.wire import SetHeads
 from agent.copies.platform_commands import help_command
 from agent.ctl.commands.objects.records import ObjectKind, RecordedFile

@@ -6,8 +6,8 @@ from argparse import ArgumentParser
 from collections.abc import Callable
 from typing import Any
 
-from agent.base.argparse_internals import Subparsers, list_actions
-from agent.base.options import Switch
+from agent.base.arguments.argparse_internals import Subparsers, list_actions
+from agent.base.arguments.options import Switch
 from agent.ctl.commands.objects.change import add_object, set_object
 from agent.ctl.commands.objects.field_arguments import FIELD_PREFIX, resolve_field
 from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ObjectKind

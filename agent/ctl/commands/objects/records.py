@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.display.errors import CliError
 from agent.images.wire import ChangeMeta, Fields, ObjectEndpoints

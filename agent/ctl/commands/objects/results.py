@@ -7,7 +7,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.boot.wire import SetHeads
 from agent.copies.wire import FileHolders
 from agent.ctl.commands.objects.records import ReceivedObject, RecordedFile

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from agent.base.advice import Message, ctl, operands
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import format_bytes
 from agent.ctl.commands.objects.formats import (
     describe_behind,
     describe_mislabelled,

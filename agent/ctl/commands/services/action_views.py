@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.base.advice import Message, ctl, operands
+from agent.base.text.advice import Message, ctl, operands
 from agent.ctl.commands.services.results import ActionReport
 from agent.ctl.display.blocks import Block, Diagnostic, Extra, Prose, Table, Verbatim
 from agent.services.journal.no_cause import NO_CAUSE

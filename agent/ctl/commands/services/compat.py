@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from agent.base.service_names import is_pattern
+from agent.base.text.service_names import is_pattern
 from agent.ctl.client.agent_info import get_cluster_info, get_doctor_report
 from agent.ctl.client.compat import is_old_version
 from agent.ctl.client.connection import AgentEndpoint

@@ -6,8 +6,8 @@ import json
 import subprocess
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Command, Message
-from agent.base.formatting import strip_colours
+from agent.base.text.advice import Command, Message
+from agent.base.text.formatting import strip_colours
 from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.event_stream import read_events

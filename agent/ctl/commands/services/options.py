@@ -5,9 +5,9 @@ from __future__ import annotations
 from argparse import Action, ArgumentParser, ArgumentTypeError, Namespace
 from typing import Any
 
-from agent.base.argparse_internals import Subparsers
-from agent.base.forms import split_list
-from agent.base.service_names import unique_names
+from agent.base.arguments.argparse_internals import Subparsers
+from agent.base.text.forms import split_list
+from agent.base.text.service_names import unique_names
 from agent.ctl.commands.services.actions import ADDED_BY_NOW, restart, run_action
 from agent.ctl.commands.services.listing import list_services, show_properties, show_status
 from agent.ctl.commands.services.logs import show_journal

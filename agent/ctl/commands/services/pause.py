@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.base.endpoint import Body, Endpoint
-from agent.base.wire import Changed
+from agent.base.api.endpoint import Body, Endpoint
+from agent.base.api.wire import Changed
 from agent.ctl.client.api import request
 from agent.ctl.commands.services import action_views as views
 from agent.ctl.commands.services.compat import explain_patterns

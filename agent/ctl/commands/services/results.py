@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, field
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.ctl.client.service_decoding import ReceivedRow
 from agent.services.wire import ActionResult, ActionStatus, ServiceDetails, ServiceResult
 

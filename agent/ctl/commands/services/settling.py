@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.base.advice import Message
-from agent.base.names import AGENT_UNIT
+from agent.base.host.names import AGENT_UNIT
+from agent.base.text.advice import Message
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_decoding import ReceivedRow, to_details

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Command, Message, Text, command, moment
-from agent.base.formatting import strip_colours
+from agent.base.text.advice import Command, Message, Text, command, moment
+from agent.base.text.formatting import strip_colours
 from agent.ctl.client.service_decoding import ReceivedDetails, ReceivedRow
 from agent.ctl.commands.services.results import JournalEntry, ServiceEvent, ServiceStatus
 from agent.ctl.display.blocks import Block, Extra, Labelled, Line, Table, Variant, Verbatim, age

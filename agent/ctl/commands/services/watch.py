@@ -6,8 +6,8 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from agent.base.advice import Message
-from agent.base.service_names import short_name
+from agent.base.text.advice import Message
+from agent.base.text.service_names import short_name
 from agent.ctl.client.event_stream import read_events
 from agent.ctl.client.service_decoding import ReceivedRow
 from agent.ctl.client.service_lookup import UnknownServiceError, get_services

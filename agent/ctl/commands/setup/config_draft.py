@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import NamedTuple
 from uuid import uuid4
 
-from agent.base import file_presence
-from agent.base.forms import FormError
+from agent.base.disks import file_presence
+from agent.base.text.forms import FormError
 from agent.config import Config, ConfigError, load, system_files
 from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues
 from agent.config.description import Setting, describe

@@ -8,9 +8,9 @@ import subprocess
 import sys
 from dataclasses import asdict
 
-from agent.base import file_presence
-from agent.base.advice import Message
-from agent.base.installation import IS_PIP
+from agent.base.disks import file_presence
+from agent.base.host.installation import IS_PIP
+from agent.base.text.advice import Message
 from agent.config import Config, system_files
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.voter_wait import wait_for_other_voters

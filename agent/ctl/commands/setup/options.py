@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 
-from agent.base.forms import normalize_uid
-from agent.base.options import CommaList
+from agent.base.arguments.options import CommaList
+from agent.base.text.forms import normalize_uid
 from agent.ctl.commands.setup.install import install_agent
 from agent.ctl.commands.setup.remove import remove_agent
 from agent.ctl.commands.setup.results import Setup, Uninstallation

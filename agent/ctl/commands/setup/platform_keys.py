@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from agent.base.forms import FormError, normalize_uid
+from agent.base.text.forms import FormError, normalize_uid
 from agent.config import Config
 from agent.config.editor import set_key
 from agent.config.loader import read_base_ini

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.config import Config, ConfigError, load
 from agent.ctl.commands.setup import views
 from agent.ctl.commands.setup.config_draft import OPTION_KEYS

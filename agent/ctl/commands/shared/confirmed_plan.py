@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from agent.base.formatting import join_some
+from agent.base.text.formatting import join_some
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.display.errors import CliError
 

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Callable
 from typing import Literal
 
-from agent.base.argparse_internals import Subparsers, get_parent_prog
+from agent.base.arguments.argparse_internals import Subparsers, get_parent_prog
 from agent.ctl.commands.shared.options import COMMON_OPTIONS, Arguments
 from agent.ctl.display.result import AnyResult
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from agent.base.advice import Message, moment, new_token_command
+from agent.base.text.advice import Message, moment, new_token_command
 from agent.ctl.display.blocks import Labelled, Line
 from agent.ctl.display.formats import format_count
 from agent.tokens.wire import TokenRecord

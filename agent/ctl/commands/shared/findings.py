@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Any, NamedTuple
 
-from agent.base.advice import Message, head, read_steps
+from agent.base.text.advice import Message, head, read_steps
 from agent.ctl.client.agent_info import get_doctor_report
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.blocks import Labelled, Line, Variant, Verbatim

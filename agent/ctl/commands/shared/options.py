@@ -7,8 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent import __version__
-from agent.base.forms import FormError, parse_duration
-from agent.base.options import OptionParser
+from agent.base.arguments.options import OptionParser
+from agent.base.text.forms import FormError, parse_duration
 from agent.ctl.client.wait_budget import WaitBudget
 
 if TYPE_CHECKING:  # The help needs no HTTP client.

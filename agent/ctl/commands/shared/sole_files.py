@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from agent.base.advice import Message, Part, Text, ctl, head
-from agent.base.formatting import format_duration
+from agent.base.text.advice import Message, Part, Text, ctl, head
+from agent.base.text.formatting import format_duration
 from agent.ctl.client.api import ApiResponse, decode, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.blocks import Line, Verbatim

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import Message, ctl, head
+from agent.base.text.advice import Message, ctl, head
 from agent.files.wire import UnaskedHead
 
 NO_REMOVAL_WITHOUT_QUORUM = Message("Nothing can be removed while the database has no quorum. See: {}", ctl("status"))

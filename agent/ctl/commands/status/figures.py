@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
-from agent.base.advice import Message, Text, moment
-from agent.base.formatting import format_bytes
+from agent.base.text.advice import Message, Text, moment
+from agent.base.text.formatting import format_bytes
 from agent.ctl.display.formats import format_count, format_span
 from agent.doctor.wire import (
     BackupLine,

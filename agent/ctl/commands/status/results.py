@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.head_names import name_heads
+from agent.base.text.head_names import name_heads
 from agent.doctor.finding import Finding, Level, sort_for_reading
 from agent.doctor.wire import HeadLine, Report
 from agent.services.wire import Service

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
-from agent.base.endpoint import AnyEndpoint
+from agent.base.api.endpoint import AnyEndpoint
 from agent.ctl.client.agent_info import DOCTOR_TIMEOUT, get_doctor_report
 from agent.ctl.client.api import decode, request
 from agent.ctl.client.connection import AgentEndpoint

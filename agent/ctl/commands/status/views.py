@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Message, Text, ctl, head
-from agent.base.formatting import join_some
+from agent.base.text.advice import Message, Text, ctl, head
+from agent.base.text.formatting import join_some
 from agent.ctl.commands.shared.findings import format_findings
 from agent.ctl.commands.shared.head_states import STATE_ORDER, find_roles
 from agent.ctl.commands.status import figures

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import asdict
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 
-from agent.base.options import CommaList
+from agent.base.arguments.options import CommaList
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
 from agent.ctl.commands.token.issued import list_tokens, revoke_token
 from agent.ctl.commands.token.make import make_token

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.base.advice import Message, command, ctl
+from agent.base.text.advice import Message, command, ctl
 from agent.ctl.commands.token.results import Invitation, Revocation, TokenList
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
 from agent.tokens.wire import Token, TokenRecord

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from agent.base.advice import Message, command
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, command
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from agent.base.advice import Text
+from agent.base.text.advice import Text
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject, iter_links, targets_of
 from agent.files.references.graph import Source

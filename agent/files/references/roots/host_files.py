@@ -14,10 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.base.advice import Message, command
-from agent.base.disks import Disks
+from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
 from agent.base.probe import HANG_TIMEOUT
+from agent.base.text.advice import Message, command
 from agent.base.threads import Threads
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import escape_non_utf8

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Iterator
 
-from agent.base.mounts import parse_fstab, unescape_field
+from agent.base.disks.mounts import parse_fstab, unescape_field
 
 NumberedPaths = Iterator[tuple[int, str]]
 

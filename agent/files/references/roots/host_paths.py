@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import NamedTuple
 
-from agent.base.mounts import parse_mountinfo
+from agent.base.disks.mounts import parse_mountinfo
 
 _LOCAL_TYPES = frozenset(("btrfs", "ext2", "ext3", "ext4", "overlay", "tmpfs", "xfs", "zfs"))
 """On any other file system, a lookup may wait for a dead server for ever, or start an automount."""

@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Set
 from dataclasses import replace
 from math import inf
 
-from agent.base.advice import Message, moment
-from agent.base.environment import Clock
+from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.text.advice import Message, moment
+from agent.base.text.formatting import rfc3339
 from agent.config import FilesConfig, LiveConfig
 from agent.files.clock_jumps import STEADY_TIME, ClockJumpDetector
 from agent.files.file_store import REFERENCES_UNKNOWN

@@ -23,7 +23,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from agent.base.errors import AgentError
-from agent.base.formatting import rfc3339
+from agent.base.text.formatting import rfc3339
 from agent.config import FilesConfig
 from agent.files.objects.links import NOUNS, Link, find_links_without_file
 from agent.files.unused_rules import MIN_AGE_WITHOUT_LEASES

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from agent.base.api.wire import QUESTION_HEADER
 from agent.base.errors import AgentError
-from agent.base.wire import QUESTION_HEADER
 from agent.files.references.match.hosts import shorten_host
 from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
 from agent.files.wire import UnaskedHead

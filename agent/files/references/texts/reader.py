@@ -9,8 +9,8 @@ from contextlib import suppress
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
-from agent.base.advice import Message, ctl, operands
 from agent.base.errors import Unavailable
+from agent.base.text.advice import Message, ctl, operands
 from agent.files.batches import batches
 from agent.files.disk.text_encodings import HEAD_SIZE, SHEBANG
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion, TextForbidden, TextUnreadable

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from agent.base.disks import Disks
-from agent.base.names import ETCD_UNIT
+from agent.base.disks.disks import Disks
+from agent.base.host.names import ETCD_UNIT
 from agent.config import LiveConfig, load
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import JobType

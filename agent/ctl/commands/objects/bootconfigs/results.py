@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.boot.wire import SetHeads
 from agent.ctl.commands.objects.records import ReceivedObject, RecordedFile
 from agent.ctl.commands.objects.results import Rollout

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.copies.wire import FileHolders
 from agent.ctl.commands.objects.records import RecordedFile
 from agent.images.wire import Fields, ImageUsage

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.formatting import format_bytes, format_duration, join_some
+from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.formatting import format_bytes, format_duration, join_some
 from agent.ctl.commands.objects.formats import format_size, recorded_time
 from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from msgspec import to_builtins
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.boot.wire import LIST_SETS, SetHeads
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

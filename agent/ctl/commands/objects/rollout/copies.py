@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, ctl, head, operands
+from agent.base.text.advice import Message, Text, ctl, head, operands
 from agent.copies.wire import LIST_HOLDERS, SHOW_JOB, SYNC, FileHolders, SyncRequest
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
-from agent.base.advice import Message, ctl
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

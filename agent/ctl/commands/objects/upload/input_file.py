@@ -13,8 +13,8 @@ from typing import cast
 
 from typing_extensions import override
 
-from agent.base.advice import Message, ctl
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError, ExitStatus

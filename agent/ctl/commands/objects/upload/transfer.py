@@ -10,8 +10,8 @@ import socket
 from collections.abc import Generator, Iterable, Mapping
 from contextlib import closing, suppress
 
+from agent.base.api.endpoint import Data, Endpoint, Meta
 from agent.base.checksums import BLOCK_BYTES, Checksum, Hasher
-from agent.base.endpoint import Data, Endpoint, Meta
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.client.connection import AgentEndpoint, begin_request, send_request
 from agent.ctl.client.failures import DOCTOR_HINT, connection_error, parse_envelope

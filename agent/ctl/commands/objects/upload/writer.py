@@ -8,8 +8,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.base.advice import Message, ctl
 from agent.base.checksums import Checksum
+from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects.lookup import get_object

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.advice import Message, Text, ctl
-from agent.base.names import ETCD_UNIT
-from agent.base.remote_advice import direct_to_head
-from agent.base.service_names import is_pattern
+from agent.base.host.names import ETCD_UNIT
+from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.remote_advice import direct_to_head
+from agent.base.text.service_names import is_pattern
 from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster, head_label, request_roster

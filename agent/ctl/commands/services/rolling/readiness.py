@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct, structs
 
-from agent.base.advice import Message, Text
-from agent.base.names import ETCD_UNIT, SERVICE_UNIT
+from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
+from agent.base.text.advice import Message, Text
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_decoding import to_details

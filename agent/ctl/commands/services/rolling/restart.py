@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.advice import Message
+from agent.base.text.advice import Message
 from agent.ctl.client.api import request
 from agent.ctl.client.service_decoding import to_results
 from agent.ctl.client.voter_wait import wait_for_other_voters

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text
+from agent.base.text.advice import Message, Text
 from agent.ctl.client.connection import AgentEndpoint
 from agent.services.wire import Service
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.base.advice import Message
-from agent.base.remote_advice import direct_to_head
+from agent.base.text.advice import Message
+from agent.base.text.remote_advice import direct_to_head
 from agent.ctl.commands.services.action_views import advise_logs, logged_errors
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim

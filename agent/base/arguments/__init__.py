@@ -1,0 +1,1 @@
+"""Command lines, for both the agent and cw-headctl."""

@@ -1,0 +1,1 @@
+"""Local disks: calls that may hang, durable writes, mounts and free space."""

@@ -1,0 +1,1 @@
+"""Facts about this machine and this process: addresses, the distribution, SELinux, installed versions, load."""

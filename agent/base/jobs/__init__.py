@@ -1,0 +1,1 @@
+"""Background work: loops, their failures and outages, and operations that exclude each other."""

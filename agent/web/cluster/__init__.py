@@ -1,0 +1,1 @@
+"""Requests that other heads answer: one head with X-Head, or all with `?scope=cluster`."""

@@ -1,0 +1,1 @@
+"""Metrics for Prometheus: their format, and those of the HTTP server itself."""

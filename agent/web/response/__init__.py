@@ -1,0 +1,1 @@
+"""JSON responses: the envelope, error codes and long lists."""

@@ -1,0 +1,1 @@
+"""The routes of the server itself: health checks, metrics and OpenAPI."""

@@ -1,0 +1,1 @@
+"""Files as the body of a request or of a response."""
