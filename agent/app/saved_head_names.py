@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
-import msgspec
-
-from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
-from agent.base.state_saver import StateSaver
+from agent.base.state_file import PersistentState, StateSaver, read_or_empty
 from agent.log.head_names import HeadNames
 
 STATE_FILE = "head-names.json"
@@ -24,7 +18,6 @@ class SavedHeadNames:
 
     async def load(self) -> None:
         """Read the file. Call this before the records are read, whose names are newer."""
-        with suppress(Unavailable, msgspec.ValidationError):
-            self.saver.saved = msgspec.convert(await self._file.read() or {}, dict[str, str])
-            self._names.update(self.saver.saved)
+        self.saver.saved = await read_or_empty(self._file, dict[str, str])
+        self._names.update(self.saver.saved)
         self.saver.changed.set()

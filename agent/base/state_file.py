@@ -1,21 +1,44 @@
-"""Persistent state in a JSON file."""
+"""State that outlives the process: small JSON files on this head's disk."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, Protocol, TypeVar
 
 import msgspec
+from msgspec import Meta
 from typing_extensions import override
 
 from agent.base.api.json_codec import JSON_ERRORS, encode_json
 from agent.base.disks.disks import Disks
 from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.jobs.loops import Loops, Pause
 from agent.base.threads import Threads
+
+T = TypeVar("T")
+
+_RETRY_INTERVAL = 60.0
+
+MAX_TIMESTAMP = 250_000_000_000
+"""In the year 9892. `datetime` ends with the year 9999."""
+Timestamp = Annotated[float, Meta(ge=0, le=MAX_TIMESTAMP)]
+"""Seconds since 1970 in a state file. Decoding refuses a number that is no date."""
+
+
+class PersistentState(Protocol):
+    """One JSON object on the disk. Every method raises Unavailable if the disk fails."""
+
+    async def read(self) -> dict[str, Any] | None:
+        """Return the object, or None if there is none."""
+        ...
+
+    async def write(self, content: Mapping[str, Any]) -> None:
+        """Replace the object. It is durable when this returns."""
+        ...
 
 
 class JsonStateFile(PersistentState):
@@ -55,3 +78,46 @@ class JsonStateFile(PersistentState):
             return None
         except (OSError, *JSON_ERRORS) as err:
             raise Unavailable(f"cannot read {self._path}: {err}") from err
+
+
+async def read_or_empty(file: PersistentState, shape: type[T]) -> T:
+    """Return the typed content. A file that is missing, unreadable or invalid counts as `{}`."""
+    try:
+        return msgspec.convert(await file.read() or {}, shape)
+    except (Unavailable, msgspec.ValidationError):
+        return msgspec.convert({}, shape)
+
+
+class StateSaver:
+    """Saves state in the background, for a part of the agent that also works without its file.
+
+    It writes the result of `snapshot` when that differs from the file. The check of the disk reports failures.
+    """
+
+    def __init__(self, name: str, file: PersistentState, snapshot: Callable[[], Mapping[str, Any]]) -> None:
+        self._name = name
+        self._file = file
+        self._snapshot = snapshot
+        self._lock = asyncio.Lock()
+        self.saved: Mapping[str, Any] | None = None
+        """What the file has, or None if that is not known."""
+        self.changed = asyncio.Event()
+        """Set this when the state may have changed."""
+
+    async def run(self, loops: Loops) -> None:
+        """Save after each change, and retry after a failure. Never returns."""
+        await self.changed.wait()
+        await loops.run_unwatched(self._name, _RETRY_INTERVAL, self.save, wake=self.changed)
+
+    async def save(self) -> Pause:
+        """Save now. Returns when to try again."""
+        async with self._lock:
+            content = self._snapshot()
+            if content != self.saved:
+                self.saved = None  # A write that fails may have happened.
+                try:
+                    await self._file.write(content)
+                except Unavailable:
+                    return Pause(_RETRY_INTERVAL)
+                self.saved = content
+        return Pause(None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -11,8 +10,7 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState, StateSaver, read_or_empty
 from agent.base.text.advice import Message, Part, Worded
 from agent.doctor.finding import CAUSES_OF_TIMEOUTS, THIS_HEAD, Finding, Level
 from agent.doctor.first_step import cut_after_first_step
@@ -91,7 +89,7 @@ class FindingLog:
         self._file = file
         self._is_absence_planned = is_absence_planned
         self._open: dict[str, LoggedFinding] = {}
-        self._saved: dict[str, LoggedFinding] = {}
+        self._saver = StateSaver("findings", file, lambda: msgspec.to_builtins(self._open))
         self._states: dict[str, _State] = {}
         """What this process has logged. It repeats the findings of an earlier one: a reboot may erase the journal."""
         self._unconfirmed: dict[str, _Unconfirmed] = {}
@@ -104,17 +102,13 @@ class FindingLog:
 
     async def load(self) -> None:
         """Read the findings that an earlier process has left open."""
-        with suppress(Unavailable, msgspec.ValidationError):
-            self._saved = msgspec.convert(await self._file.read() or {}, dict[str, LoggedFinding])
-            self._open = self._saved | self._open
+        saved = await read_or_empty(self._file, dict[str, LoggedFinding])
+        self._saver.saved = msgspec.to_builtins(saved)
+        self._open = saved | self._open
 
     async def save(self) -> None:
         """Save the open findings. If the disk fails, the next call tries again."""
-        current = dict(self._open)
-        if current != self._saved:
-            with suppress(Unavailable):
-                await self._file.write(msgspec.to_builtins(current))
-                self._saved = current
+        await self._saver.save()
 
     def record(self, run: CheckRun, now: float) -> None:
         """Log the findings that a run confirms, and the ends that it proves."""

@@ -5,14 +5,13 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState, read_or_empty
 from agent.doctor.finding import Finding, Level
 
 _ID_LENGTH = 6
@@ -111,8 +110,7 @@ class IgnoredFindings:
         """Return the ignored findings. If the file cannot be read, none is ignored."""
         if self._ignored is None:
             self._ignored = {}
-            with suppress(Unavailable, msgspec.ValidationError):
-                self._ignored = msgspec.convert(await self._state.read() or {}, dict[str, IgnoredFinding])
+            self._ignored = await read_or_empty(self._state, dict[str, IgnoredFinding])
         return self._ignored
 
     def covers(self, finding: Finding) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Container, Iterable, Mapping, Sequence
-from contextlib import suppress
 from itertools import chain, islice
 from typing import Literal, NamedTuple
 
@@ -12,10 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.api.wire import steps_of
-from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops
-from agent.base.persistent_state import PersistentState
-from agent.base.state_saver import StateSaver
+from agent.base.state_file import PersistentState, StateSaver, read_or_empty
 from agent.base.text.advice import AdviceStep, Message, Text
 from agent.files import file_log
 from agent.files.file_entries import FileStat, Obstacle, TrashedFile
@@ -67,10 +64,9 @@ class FileFailures:
 
     async def run(self, loops: Loops) -> None:
         """Read the failures of earlier runs, and save each change. Never returns."""
-        with suppress(Unavailable, msgspec.ValidationError):  # The next attempt on a file reports it again.
-            saved = msgspec.convert(await self._file.read() or {}, _Failures)
-            self._known.in_store = _merge(self._known.in_store, saved.in_store)
-            self._known.in_trash = _merge(self._known.in_trash, saved.in_trash)
+        saved = await read_or_empty(self._file, _Failures)  # If lost, the next attempt on a file reports it again.
+        self._known.in_store = _merge(self._known.in_store, saved.in_store)
+        self._known.in_trash = _merge(self._known.in_trash, saved.in_trash)
         await self._saver.run(loops)
 
     def report_removal(self, failures: Sequence[FailedRemoval]) -> None:

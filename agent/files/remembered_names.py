@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, command
 from agent.config import LiveConfig
 from agent.config.values import duration

@@ -13,9 +13,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.clock import Clock
-from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState, Timestamp
-from agent.base.state_saver import StateSaver
+from agent.base.state_file import PersistentState, StateSaver, Timestamp, read_or_empty
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import HeadState
@@ -54,8 +52,7 @@ class LossHistory:
 
     async def load(self) -> None:
         """Read the history, before the first heartbeat. If the file is damaged, the history starts again."""
-        with suppress(Unavailable, msgspec.ValidationError):
-            self._state = msgspec.convert(await self._file.read() or {}, _SavedLosses)
+        self._state = await read_or_empty(self._file, _SavedLosses)
         self._detector.follows_crash = self._state.is_running
 
     async def begin_run(self) -> None:

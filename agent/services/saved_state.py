@@ -11,7 +11,7 @@ import structlog
 from msgspec import Struct, field
 
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState, Timestamp
+from agent.base.state_file import PersistentState, Timestamp
 from agent.services.state.unit_status import ONE_SHOT
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import is_valid_service_name

@@ -16,7 +16,7 @@ from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError
 from agent.base.jobs.loops import Loops, run_forever
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, Text, Worded
 from agent.base.text.service_names import full_name, short_name
 from agent.config import LiveConfig

@@ -9,7 +9,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from agent.base.clock import Clock
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, Text, ctl
 from agent.config import LiveConfig
 from agent.copies.fetch.partial_files import PartialFiles

@@ -14,7 +14,7 @@ from msgspec import Struct
 from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.jobs.loops import Loops, Pause
-from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
+from agent.base.state_file import MAX_TIMESTAMP, PersistentState, read_or_empty
 from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.copies import compat
@@ -192,9 +192,7 @@ class HolderSurveyor:
     async def _load(self) -> None:
         if self._saved is not None:
             return
-        saved: dict[str, SavedInventory] = {}
-        with suppress(Unavailable, msgspec.ValidationError):  # Then nothing is known of a head until it answers.
-            saved = msgspec.convert(await self._state.read() or {}, dict[str, SavedInventory])
+        saved = await read_or_empty(self._state, dict[str, SavedInventory])
         self._saved = saved
         self._answers = saved | self._answers  # A concurrent survey may already have newer ones.
 

@@ -7,11 +7,10 @@ import errno
 import os
 import stat
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from pathlib import Path
 from typing import Literal
 
-import msgspec
 import structlog
 from msgspec.structs import replace
 
@@ -20,7 +19,7 @@ from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.clock import Clock
 from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, NotFound, Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState, read_or_empty
 from agent.base.text.advice import Message, Worded, ctl
 from agent.base.threads import Threads
 from agent.copies.local.copy_state import (
@@ -290,9 +289,7 @@ class CopyChecker:
     async def _load(self) -> dict[str, CopyReading]:
         """Return the readings by filename. The first call loads them from the disk."""
         if self._readings is None:
-            saved: dict[str, CopyReading] = {}
-            with suppress(Unavailable, msgspec.ValidationError):  # Then each file is read again.
-                saved = msgspec.convert(await self._state.read() or {}, dict[str, CopyReading])
+            saved = await read_or_empty(self._state, dict[str, CopyReading])
             if self._readings is None:  # A concurrent call may have loaded them, and added to them since.
                 self._readings = saved
         return self._readings

@@ -19,7 +19,7 @@ from typing_extensions import override
 
 from agent.base.clock import Clock
 from agent.base.errors import Conflict, Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Command, Message, ctl, systemctl
 from agent.config import Config, LiveConfig
 from agent.files.file_entries import FileStat

@@ -12,7 +12,7 @@ from itertools import chain
 from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.file_entries import FileStat

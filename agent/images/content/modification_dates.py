@@ -14,7 +14,7 @@ import msgspec
 
 from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
+from agent.base.state_file import MAX_TIMESTAMP, PersistentState, read_or_empty
 
 STATE_FILE = "download-dates.json"
 _MAX_PATHS = 2000
@@ -54,8 +54,5 @@ class ModificationDates:
 
     async def _load(self) -> _Dates:
         if self._dates is None:
-            try:
-                self._dates = msgspec.convert(await self._state.read() or {}, _Dates)
-            except (Unavailable, msgspec.ValidationError):
-                self._dates = {}
+            self._dates = await read_or_empty(self._state, _Dates)
         return self._dates

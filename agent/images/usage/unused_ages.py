@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, field
 
-from agent.base.persistent_state import MAX_TIMESTAMP
+from agent.base.state_file import MAX_TIMESTAMP
 from agent.files.objects.links import StoredObject, targets_of
 from agent.files.references.roots.released_names import USE, ReleasedNames
 from agent.files.remembered_names import seconds_since

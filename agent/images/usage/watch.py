@@ -13,7 +13,7 @@ import structlog
 
 from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Worded
 from agent.config import LiveConfig
 from agent.copies import compat

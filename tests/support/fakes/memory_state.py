@@ -8,7 +8,7 @@ from typing import Any
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 
 
 class MemoryState(PersistentState):

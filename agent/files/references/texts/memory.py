@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.state_file import PersistentState
 from agent.config import LiveConfig
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.budget import checkpoint
