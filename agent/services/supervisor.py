@@ -334,11 +334,11 @@ class Supervisor:
 
     def _on_event(self, event: UnitEvent) -> None:
         match event:
-            case UnitSnapshot(units, boot, triggers):
+            case UnitSnapshot(units, booted_at=booted_at, triggers=triggers):
                 self.states.triggers = triggers
                 for name in self._permissions.forget_refusals():
                     self.states.start_errors.pop(name, None)
-                self._on_snapshot(units, boot)
+                self._on_snapshot(units, booted_at)
             case TriggersChanged(triggers):
                 self.states.triggers = triggers
                 self.states.refresh()
@@ -367,12 +367,12 @@ class Supervisor:
             self._update_unit(unit)
         self.restarter.on_job_ended(name, result, unit)
 
-    def _on_snapshot(self, units: Sequence[Unit], boot: int) -> None:
+    def _on_snapshot(self, units: Sequence[Unit], booted_at: int) -> None:
         is_first = not self._first_snapshot.is_set()
         is_after_boot = False
         if is_first:
             # This must precede `_update_unit`, which would restore the stops of the previous boot.
-            is_after_boot = self._saved.detect_reboot(boot, self._clock.now().timestamp())
+            is_after_boot = self._saved.detect_reboot(booted_at, self._clock.now().timestamp())
             self.restarter.load_restart_times()  # Only now: a reboot discards them.
             log.info("Services read", units=len(units), up=sum(map(is_up, units)))
         else:

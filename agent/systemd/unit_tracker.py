@@ -234,7 +234,7 @@ class UnitTracker:
             await systemd.subscribe()
             if not self._full_read_due:
                 self._reloading = False  # the signal for its end was lost: systemd answers no calls during a reload
-            boot, listing, _ = await asyncio.gather(
+            booted_at, listing, _ = await asyncio.gather(
                 systemd.boot_time(), systemd.list_units(self.selection), self._check_version(systemd)
             )
             self._triggers = await read_triggers(systemd, listing.units, self.selection)
@@ -246,7 +246,7 @@ class UnitTracker:
         self.systemd = systemd
         self._was_read = True
         self.connected.set()
-        self._on_event(UnitSnapshot(tuple(self.units.values()), boot, self._triggers))
+        self._on_event(UnitSnapshot(tuple(self.units.values()), booted_at, self._triggers))
         await self.job_results.end_missing(systemd.job_exists)
 
     async def _check_version(self, systemd: SystemdProxy) -> None:

@@ -42,6 +42,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.router import RouteAccess
+from tests.copies.fetch_round import fetch_missing
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
@@ -392,12 +393,12 @@ async def test_only_a_missing_upload_is_fetched_without_a_command(head):
     loops = SimpleNamespace(jobs=SimpleNamespace(run=run))
     follower = Replicator(head.service, head.catalog, head.checker, None, head.kept, None, loops)
     await head.record("registered.img", b"1")
-    await follower.fetch_missing()
+    await fetch_missing(follower)
     name = upload_name("compute", "content", "0" * 8, checksum(b"1"))
     await head.record(name, b"1")
-    await follower.fetch_missing()
+    await fetch_missing(follower)
     (head.root / name).write_bytes(b"damaged")
-    await follower.fetch_missing()
+    await fetch_missing(follower)
     assert fetched == [name]
 
 

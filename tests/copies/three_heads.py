@@ -22,6 +22,7 @@ from agent.copies.build import Copies
 from agent.ctl.client.connection import AgentEndpoint, send_request
 from agent.peers.event_loop import EventLoop
 from agent.records.sqlite.store import SqliteStore
+from tests.copies.fetch_round import fetch_missing
 from tests.support.agents.local_head import LocalHead
 from tests.support.ctl.running import Done
 from tests.support.machine.disks import DISKS
@@ -78,7 +79,7 @@ class StoreHead:
         """Do what the agent does without a command."""
         self.run(self.agent.files.service.trash.maintain())
         self.run(self.copies.scrubber.verify_new())
-        self.run(self.copies.replicator.fetch_missing())
+        self.run(fetch_missing(self.copies.replicator))
 
     @asynccontextmanager
     async def _agent(self) -> AsyncIterator[None]:

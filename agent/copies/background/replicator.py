@@ -102,11 +102,6 @@ class Replicator:
             fetch_if_due = partial(self._fetch_if_due, group)
             await self._loops.run_unwatched("fetches", SCAN_INTERVAL, fetch_if_due, wake=self._must_scan)
 
-    async def fetch_missing(self) -> None:
-        """Try once to fetch each uploaded file that is missing, even if its retry is not due."""
-        self._plan = await self._find_missing()
-        await self._run_plan(self._plan)
-
     async def _fetch_if_due(self, group: asyncio.TaskGroup) -> Pause:
         """Scan if a scan or a retry is due, and start the transfers."""
         with suppress(Unavailable):  # The database and the store have findings of their own.
