@@ -15,7 +15,7 @@ DROP_IN = f"/etc/systemd/system/{SERVICE_UNIT}.d/site.conf"
 
 @pytest.fixture(scope="module")
 def head(heads):
-    head = heads.boot("steps")
+    head = heads.boot("steps", state_size="2G")  # The log of etcd alone takes 61 MiB.
     head.start_agent()
     yield head
     heads.shut_down(head)
