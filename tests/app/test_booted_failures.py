@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.files.killing import kill_at_first_removal
+from tests.files.disk.killing import kill_at_first_removal
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 

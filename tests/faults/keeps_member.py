@@ -1,7 +1,7 @@
 """A program: the agent, except that it never replaces its member of etcd for being silent.
 
 The real one does after a minute, which ends the fault. A test skips a minute faster than it can observe the fault.
-tests/cluster/test_member_supervisor.py has the replacement.
+tests/cluster/etcd_member/test_member_supervisor.py has the replacement.
 """
 
 import math

@@ -21,7 +21,7 @@ from agent.compat.state_import import import_old_state
 from agent.config import Config, StateConfig
 from agent.records.sqlite import archive
 from agent.records.sqlite.migration import prepare_database
-from tests.cluster.test_etcd_unit import RecordingUnits
+from tests.cluster.etcd_member.test_unit import RecordingUnits
 from tests.support.machine.disks import DISKS
 
 

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from tests.services.udp_servers import CHRONYD, chronyd, dnsmasq
+from tests.services.health.udp_servers import CHRONYD, chronyd, dnsmasq
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release

@@ -23,7 +23,7 @@ from agent.files.disk.syscalls import BTRFS, CIFS, EXT4, NFS, SMB2, TMPFS, XFS, 
 from agent.files.file_entries import Denial, DenialKind, FileStat, Obstacle
 
 _TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
-"""The file systems on which a lease shows every user of a file (tests/files/test_files_in_use.py)."""
+"""The file systems on which a lease shows every user of a file (tests/files/disk/test_files_in_use.py)."""
 _DELEGATING_FILESYSTEMS = frozenset((NFS, CIFS, SMB2))
 """These refuse a lease like that of an open file, unless the server has delegated the file to this client."""
 

@@ -42,5 +42,5 @@ def test_an_unknown_distribution_gets_the_command_of_pip():
 
 
 def test_pip_installs_the_versions_of_the_extra():
-    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
     assert tuple(project["optional-dependencies"]["systemd"]) == BINDINGS

@@ -11,7 +11,7 @@ import pytest
 
 from agent.base.host.versions import MINIMUM_VERSIONS, describe_unsupported
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 @pytest.mark.parametrize(

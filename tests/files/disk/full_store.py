@@ -1,4 +1,4 @@
-"""A removal from a store without any room: `python -m tests.files.full_store ROOT`."""
+"""A removal from a store without any room: `python -m tests.files.disk.full_store ROOT`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The work of a head whose store is on NFS: `python -m tests.files.nfs_store`, in user-mode-linux after `nfs.sh`."""
+"""The work of a head whose store is on NFS. It runs as a module, in user-mode-linux after `nfs.sh`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Removes files in another process, which a test can kill or run as another user.
 
-Run: python -m tests.files.removal_process STORE REFERENCES ACTION UID
+Run: python -m tests.files.disk.removal_process STORE REFERENCES ACTION UID
 
 Arguments: the store, a file of references (one a line), what to do (unused, remove, tidy, problem), a user id.
 The last line that it prints is JSON.
@@ -22,12 +22,12 @@ from agent.files.disk.local_store import LocalFileStore
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 def start(store: Path, references: Path, what: str, uid: int = 0) -> subprocess.Popen[bytes]:
     """Start the process."""
-    command = [sys.executable, "-m", "tests.files.removal_process", str(store), str(references), what, str(uid)]
+    command = [sys.executable, "-m", "tests.files.disk.removal_process", str(store), str(references), what, str(uid)]
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE)
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
-from tests.files.full_store import remove_and_restore
+from tests.files.disk.full_store import remove_and_restore
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import fill, present, write
 from tests.support.machine.loop_disk import TYPES, loop_disk

@@ -11,8 +11,8 @@ from urllib.parse import unquote
 
 import pytest
 
-from tests.files.killing import kill_at_first_removal
-from tests.files.removal_process import run, start
+from tests.files.disk.killing import kill_at_first_removal
+from tests.files.disk.removal_process import run, start
 from tests.support.machine.file_trees import present, write
 
 pytestmark = pytest.mark.root

@@ -17,7 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from typing_extensions import override
 
 from agent.base.errors import AgentError
-from tests.files.cut_files import Cut, CutStore
+from tests.files.disk.cut_files import Cut, CutStore
 from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS

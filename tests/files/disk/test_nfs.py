@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.files.user_mode_linux import ROOT, run_in_own_kernel
+from tests.files.disk.user_mode_linux import ROOT, run_in_own_kernel
 from tests.support.machine.loop_disk import make_disk
 
 pytestmark = pytest.mark.release
@@ -18,7 +18,7 @@ def test_files_are_uploaded_copied_listed_removed_restored_and_expire_on_nfs(tmp
         tmp_path,
         tmp_path / "disk",
         f"""
-        tests/files/nfs.sh {ROOT}/build/nfs /mnt/head/store /mnt/other
-        LD_LIBRARY_PATH={ROOT}/build/sqlite-3.34 PYTHON -B -m tests.files.nfs_store
+        tests/files/disk/nfs.sh {ROOT}/build/nfs /mnt/head/store /mnt/other
+        LD_LIBRARY_PATH={ROOT}/build/sqlite-3.34 PYTHON -B -m tests.files.disk.nfs_store
         """,
     )

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.files.user_mode_linux import run_in_own_kernel
+from tests.files.disk.user_mode_linux import run_in_own_kernel
 from tests.support.machine.loop_disk import make_disk
 
 pytestmark = pytest.mark.release
@@ -22,6 +22,6 @@ def test_files_are_removed_and_restored_at_a_project_quota_of_xfs(tmp_path: Path
         mount -t xfs -o prjquota /dev/ubda /mnt/disk
         mkdir /mnt/disk/store
         xfs_quota -x -c "project -s -p /mnt/disk/store 42" -c "limit -p bhard=16m 42" /mnt/disk
-        PYTHON -m tests.files.full_store /mnt/disk/store
+        PYTHON -m tests.files.disk.full_store /mnt/disk/store
         """,
     )

@@ -33,7 +33,7 @@ def test_nothing_is_removed_below_an_empty_mount_point(tmp_path: Path) -> None:
     (tmp_path / "fstab").write_text(f"/dev/absent {store} xfs defaults 0 0\n")
     with_fstab = ("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/fstab && exec "$@"', tmp_path / "fstab")
     output = subprocess.check_output(
-        [*with_fstab, sys.executable, "-c", REMOVE_THE_FILE, store], cwd=Path(__file__).parents[2], text=True
+        [*with_fstab, sys.executable, "-c", REMOVE_THE_FILE, store], cwd=Path(__file__).parents[3], text=True
     )
     assert output == "not-mounted\n"
     assert (store / "file").exists()

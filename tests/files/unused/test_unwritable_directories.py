@@ -24,7 +24,7 @@ from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.records.record import Kind, Record
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.files.test_files_permissions import AGENT, as_agent, root
+from tests.files.disk.test_permissions import AGENT, as_agent, root
 from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.peers import MemoryPeers

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import FormData
 
 from agent.config import ApiConfig
-from tests.images.test_contents_api import CONTENT, ask, assert_unchanged, error, only, serving
+from tests.images.content.test_contents_api import CONTENT, ask, assert_unchanged, error, only, serving
 
 NEW = bytes(range(256)) * 1200
 

@@ -11,15 +11,15 @@ import pytest
 
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
-from tests.records import killed_commits
+from tests.records.sqlite import killed_commits
 from tests.support.machine.disks import DISKS
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 def commits_until_killed(path: Path, lines: int) -> set[int]:
     """Kill -9 the writer once it has answered that many commits; all the commits that it answered."""
-    command = [sys.executable, "-m", "tests.records.killed_commits", str(path)]
+    command = [sys.executable, "-m", "tests.records.sqlite.killed_commits", str(path)]
     with subprocess.Popen(
         command,
         stdout=subprocess.PIPE,

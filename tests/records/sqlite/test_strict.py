@@ -20,7 +20,7 @@ from agent.records.sqlite.store import SqliteStore
 from tests.support.machine.disks import DISKS
 from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill, make_strict, overwrite, value
 
-RELEASED_BACKUPS = sorted((Path(__file__).parents[1] / "releases").glob("*/state/backup.db"))
+RELEASED_BACKUPS = sorted((Path(__file__).parents[2] / "releases").glob("*/state/backup.db"))
 
 
 async def test_a_new_database_has_no_strict_table(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from agent.config import CheckConfig
 from agent.services.health.check_state import ProbeResult
 from agent.services.health.probe import HealthProbe
 from agent.services.health.udp_probes import MAX_TFTP_BYTES
-from tests.services.udp_servers import chronyd, dnsmasq
+from tests.services.health.udp_servers import chronyd, dnsmasq
 from tests.support.machine.disks import DISKS
 from tests.support.machine.private_network import private_network
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-CHRONYD = Path(__file__).parents[2] / "build/chronyd"
+CHRONYD = Path(__file__).parents[3] / "build/chronyd"
 
 
 def dnsmasq(*more):

@@ -130,7 +130,7 @@ def test_a_service_has_one_state_and_a_next_command(facts, state, cause, command
 
 def test_each_state_has_a_case_and_a_row_in_the_manual():
     assert {state for _, state, _, _ in CASES} == set(ServiceState)
-    manual = (Path(__file__).parents[2] / "docs/reference/services.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/services.md").read_text()
     assert [state for state in ServiceState if f"\n| `{state}` |" not in manual] == []
 
 

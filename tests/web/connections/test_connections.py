@@ -8,7 +8,7 @@ from aiohttp import web
 from agent.base.errors import Unavailable
 from agent.web.connections.connection import HttpConnection
 from agent.web.connections.limits import MAX_CONNECTIONS, ConnectionLimiter, ConnectionLimits
-from tests.web.test_connection_limits import entered
+from tests.web.connections.test_limits import entered
 
 
 async def answer(*_: object) -> web.StreamResponse:

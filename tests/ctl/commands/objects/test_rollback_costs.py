@@ -9,7 +9,7 @@ import pytest
 from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import eventually
 
-KERNEL = Path(__file__).parents[2] / "build/kernel/vmlinuz"
+KERNEL = Path(__file__).parents[4] / "build/kernel/vmlinuz"
 
 
 async def run(head, *words):

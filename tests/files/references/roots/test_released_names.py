@@ -28,7 +28,7 @@ from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, commit_with_implied
 from agent.records.record_store import Delete, Put, split_into_commits
-from tests.files.test_stores_without_leases import delete_an_image
+from tests.files.references.test_stores_without_leases import delete_an_image
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.memory_files import MemoryFiles
 from tests.support.fakes.memory_store import MemoryStore

@@ -9,8 +9,8 @@ from agent.files.references.match.scope import MAX_SMALL_TREE
 from agent.files.references.service import References
 from agent.files.references.texts.other_heads import Hosts, OtherHeads
 from agent.files.references.texts.reader import MAX_SMALL_TREES_SIZE, Quota, TextCache, TextReader, Unread
+from tests.files.references.match.test_root_file_systems import COPY, DOWNLOAD, DRIVER, keeps_driver, make_root, sources
 from tests.files.small_store import BINARY, URL
-from tests.files.test_root_file_systems import COPY, DOWNLOAD, DRIVER, keeps_driver, make_root, sources
 from tests.support.fakes.memory_files import MemoryFiles
 from tests.support.machine.disks import DISKS
 
