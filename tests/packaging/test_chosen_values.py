@@ -58,7 +58,7 @@ def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
     assert not play(head)
     assert head.path(CONFIG).read_text() == SITE
 
-    head.run("sh", "-c", re.search("cd /etc/.*", (ROOT / "docs/reference/upgrades.md").read_text())[0])
+    head.run("sh", "-c", re.search("cd /etc/.*", (ROOT / "docs/reference/older-releases.md").read_text())[0])
     dpkg(head, released, "--force-confold")
 
     assert answering(head) == "0.7.0"

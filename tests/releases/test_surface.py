@@ -94,7 +94,7 @@ def test_every_release_has_every_part(today):
 
 
 def test_the_manual_lists_the_retired_names():
-    manual = (ROOT / "docs/reference/upgrades.md").read_text()
+    manual = "".join((ROOT / "docs/reference" / page).read_text() for page in ("upgrades.md", "older-releases.md"))
     for one in EXCEPTIONS:
         assert one["reason"]
         for part in ("message-ids", "alerts", "error-codes"):
