@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import textwrap
 from argparse import Action, ArgumentParser
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from agent.ctl.cli.command_tree import COMMANDS, subcommands, synonyms_of, walk
@@ -28,9 +29,24 @@ def render_page() -> str:
     introduction, _ = DOCUMENT.read_text().split(_MARKER)
     index = [(f"[`{name}`](#{name})", _format_sentence(summary)) for name, summary in COMMANDS.items()]
     blocks = [introduction + _MARKER, _format_table("command", index)]
-    for command in walk(build_parser()):
+    commands = list(walk(build_parser()))
+    for command in commands:
         blocks += _render_command(command)
+    blocks += ["## Common options by command", _format_common_options(commands)]
     return "\n\n".join(blocks) + "\n"
+
+
+def _format_common_options(commands: Iterable[ArgumentParser]) -> str:
+    """Return a table with one row for all commands that take the same common options."""
+    names_by_options = defaultdict[tuple[str, ...], list[str]](list)
+    for command in commands:
+        options = tuple(action.option_strings[0] for action in common_options(command))
+        names_by_options[options].append(name_of(command))
+    rows = [
+        (_join_as_code(names_by_options[options]), _join_as_code(options) or "none")
+        for options in sorted(names_by_options, key=len, reverse=True)
+    ]
+    return _format_table("commands", rows, second_title="common options")
 
 
 def _render_command(command: ArgumentParser) -> Iterator[str]:
@@ -42,8 +58,6 @@ def _render_command(command: ArgumentParser) -> Iterator[str]:
         yield textwrap.indent("\n".join(examples), "    ")
     if arguments := sorted(own_arguments(command), key=lambda action: bool(action.option_strings)):
         yield _format_table("argument", [(_format_usage(action), _describe_argument(action)) for action in arguments])
-    if options := common_options(command):
-        yield _wrap(f"Common options: {_join_as_code(action.option_strings[0] for action in options)}.")
 
 
 def _describe_command(command: ArgumentParser) -> Iterator[str]:
@@ -82,8 +96,8 @@ def _escape(text: str) -> str:
     return "`".join(parts)
 
 
-def _format_table(title: str, rows: Iterable[tuple[str, str]]) -> str:
-    lines = [f"| {title} | description |", "|---|---|"]
+def _format_table(title: str, rows: Iterable[tuple[str, str]], second_title: str = "description") -> str:
+    lines = [f"| {title} | {second_title} |", "|---|---|"]
     for row in rows:
         cells = " | ".join(cell.replace("|", r"\|") for cell in row)
         lines.append(f"| {cells} |")
