@@ -147,7 +147,7 @@ LIMITS = {
         walk.MAX_DEPTH,
     ),
     "source files, such as `*.py`, in one tree of an unpacked root file system": MAX_SITE_SOURCES,
-    "files in the source trees of a root file system that one word singles out": MAX_SINGLED_OUT,
+    "files in the source trees of a root file system that one word selects": MAX_SINGLED_OUT,
     "files of root file systems and their software that a pattern of `keep`, such as `*.py`, matches": (
         MAX_KEPT_SYSTEM_FILES
     ),

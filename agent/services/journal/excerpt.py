@@ -1,7 +1,19 @@
 """Selects the lines that explain a failure. Pure.
 
 A line is quoted only if the failed run wrote it, and nothing shows that the program survived it. Of those, the first
-with the strongest evidence is quoted: later errors tend to be its consequences.
+with the strongest evidence is quoted: later errors tend to be its consequences. `evidence` rates the lines, and
+`control_processes` drops those of the unit's other commands. For example:
+
+- dnsmasq: `unknown interface eno2` is quoted, and not the later `FAILED to start up`.
+- httpd: `Syntax error on line 226 of ...:` is quoted with the line that completes it, `Invalid command 'KeepAlife'`.
+  Its notice about the host name is not, because a successful start writes it too.
+- Squid: `FATAL: Unable to open HTTP Socket` has no system error, so the `Address already in use` before it is added.
+- After a signal other than ABRT, only a fatal line is quoted. After SEGV, that usually leaves nothing.
+
+In 82 of 85 recorded failures of 17 Debian daemons, the quotation has the cause, or is rightly empty because the journal
+has none. `make record-daemons` records the failures, and the expected lines are model-labelled. The rules were written
+for these failures, so expect less for other daemons. Of the healthy starts of 20 units, only that of slurmctld shows
+errors: it calls a missing PMIx library one.
 """
 
 from __future__ import annotations
