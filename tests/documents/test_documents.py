@@ -24,6 +24,10 @@ NAMED = {parser.prog.removeprefix("cw-headctl ") for parser in walk(build_parser
 OURS = re.compile(r"(agent|docs|tests|packaging|systemd|etc)/[\w./-]*\w/?")
 OPERATION = re.compile(r"(GET|HEAD|POST|PUT|PATCH|DELETE) (/\S*)")
 AGENTS = re.compile(r"https?://[\w.\[\]:-]+?(?::52390)?(/\S*)")
+UNTESTED = re.compile(
+    r"(?i)\b(?:(?:never|not) (?:been |yet )?(?:tried|tested)|un(?:tried|tested)|(?:tried|tested) only"
+    r"|never (?:been )?(?:run|checked) (?:on|under|with|beside))\b"
+)
 
 every = pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
 
@@ -108,6 +112,23 @@ def test_the_index_links_to_every_page() -> None:
     linked = {index.parent / said.text.partition("#")[0] for said in links(index) if not said.text.startswith("#")}
     unlinked = {page for page in index.parent.rglob("*.md") if linked.isdisjoint((page, page.parent))}
     assert unlinked == {index}
+
+
+def find_untested_claims(text: str) -> list[str]:
+    """Return the phrases that call something untested, except the texts of links to the list."""
+    without_links = re.sub(r"\[[^\]]*\]\([./\w]*not-tested\.md[^)]*\)", "", text)
+    return UNTESTED.findall(" ".join(without_links.split()))
+
+
+def test_only_one_page_lists_what_is_not_tested() -> None:
+    pages = {*DOCUMENTS} - {ROOT / "README.md", ROOT / "docs/reference/not-tested.md"}
+    claims = {page.relative_to(ROOT): find_untested_claims(page.read_text()) for page in pages}
+    assert {page: found for page, found in claims.items() if found} == {}
+
+
+def test_an_untested_claim_is_found_across_lines_but_not_in_a_link_to_the_list() -> None:
+    text = "It has never\nbeen tried. Apache is [not tested](../reference/not-tested.md#systems). It is untested."
+    assert find_untested_claims(text) == ["never been tried", "untested"]
 
 
 @pytest.mark.parametrize(
