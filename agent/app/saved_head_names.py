@@ -18,6 +18,7 @@ class SavedHeadNames:
 
     async def load(self) -> None:
         """Read the file. Call this before the records are read, whose names are newer."""
-        self.saver.saved = await read_or_empty(self._file, dict[str, str])
-        self._names.update(self.saver.saved)
+        saved = await read_or_empty(self._file, dict[str, str])
+        self.saver.saved = saved
+        self._names.update(saved)
         self.saver.changed.set()
