@@ -155,10 +155,10 @@ def check_journal(lost: int, *, hangs: bool = False) -> Finding:
     """Check whether journald reads the log lines, and whether it has missed some."""
     if hangs:
         fix = systemctl("restart", "systemd-journald")
-        detail = "the journal takes no lines: systemd-journald does not answer"
+        detail = "the journal accepts no lines: systemd-journald does not answer"
         return warning("journal", THIS_HEAD, detail, Message("`{}`", fix), cause="journal-hangs", command=fix)
     if not lost:
-        return ok("journal", THIS_HEAD, "it takes all lines")
+        return ok("journal", THIS_HEAD, "it accepts all lines")
     todo = Message(
         "see `{}`, and `{}`", command("systemctl", "status", "systemd-journald"), command("journalctl", "--disk-usage")
     )

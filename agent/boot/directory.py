@@ -84,7 +84,7 @@ class BootDirectory:
         monotonic: Callable[[], float],
         min_age: float | None,
     ) -> Update:
-        """Put each set in force whose files are whole. `faults` has the others, by filename.
+        """Activate each boot set whose files are intact. `faults` has the others, by filename.
 
         A set is removed `min_age` seconds after the last link to it. With None, nothing is removed.
         """

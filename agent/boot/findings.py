@@ -107,7 +107,7 @@ def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_linked: bool, i
         fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
         todo = Message("let the web server read it: `{}`", fix)
     elif is_outside:
-        todo = "a set has only files of the store. Upload that file, or mount its directory in the store"
+        todo = "a boot set has only files of the store. Upload that file, or mount its directory in the store"
     elif cause is BootCause.FILE:
         todo = "upload the file again, unless the finding about that file names a head with a good copy"
     elif cause is BootCause.AWAITED:

@@ -82,7 +82,7 @@ class BootDisk:
         """Return the files of all sets. Only the agent makes sets, so one reading of the disk is enough."""
         if self.directory.filenames is None:
             await self.run(self.directory.read)
-        return dict.fromkeys(self.directory.filenames or (), "a set in the boot directory has it")
+        return dict.fromkeys(self.directory.filenames or (), "a boot set has it")
 
 
 class RoundResult(Struct, frozen=True):
@@ -101,7 +101,7 @@ class RoundResult(Struct, frozen=True):
 
 
 async def find_faults(own: OwnCopies, replicator: Replicator, filenames: Set[str]) -> dict[str, BootProblem]:
-    """Return those of the files that are not known to be whole on this head. Raises Unavailable."""
+    """Return those of the files that are not known to be intact on this head. Raises Unavailable."""
     copies = [copy for copy in (await own.inspect(filenames)).values() if copy.is_outside or not copy.is_whole]
     arriving = await replicator.list_arriving() if copies else set()
 

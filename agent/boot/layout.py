@@ -32,7 +32,7 @@ class Listing(NamedTuple):
     """What the boot directory has."""
 
     links: dict[str, str]
-    """The ID of the set in force, by the name of the boot configuration."""
+    """The ID of the active boot set, by the name of the boot configuration."""
     sets: dict[str, dict[str, str]]
     """The targets of each set's links, by its ID."""
     foreign: list[str]

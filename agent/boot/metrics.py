@@ -30,7 +30,8 @@ async def boot_metrics(keeper: BootKeeper | None, clock: Clock) -> AsyncIterator
     )
     yield gauge(
         "boot_sets",
-        "Boot configurations with a kernel, by the complete set that this head serves: `current`, `former` or `none`.",
+        "Boot configurations with a kernel, by the complete boot set that this head serves: "
+        "`current`, `former` or `none`.",
         counts,
         "state",
     )

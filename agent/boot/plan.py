@@ -35,7 +35,7 @@ exit 1
 
 
 class BootCause(StrEnum):
-    """Why a set is not in force."""
+    """Why a boot set is not active."""
 
     NAME = "boot-name"
     CMDLINE = "boot-cmdline"

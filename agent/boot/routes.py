@@ -1,4 +1,4 @@
-"""Which sets are in force: the route on which heads tell each other, and the one with the answers of all."""
+"""Which boot sets are active: the route on which heads report that, and the one with the answers of all."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.web.router import Route, RouteAccess
 
 @Route(SERVED_SETS, RouteAccess.OTHER_HEAD, has_transient_refusals=True)
 async def read_served(request: RequestContext, survey: SetSurvey) -> Result[ServedSets]:
-    """Tell another head which sets are in force in this head's boot directory."""
+    """Report to another head which boot sets are active in this head's boot directory."""
     return Result(await survey.look_here())
 
 

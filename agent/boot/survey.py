@@ -1,4 +1,4 @@
-"""Asks the heads which sets are in force."""
+"""Asks the heads which boot sets are active."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from agent.base.api.endpoint import Endpoint
 
 
 class ServedSet(Struct, frozen=True, omit_defaults=True):
-    """A boot configuration on one head. Without a `reason`, the set for the records of this `version` is in force."""
+    """A boot configuration on one head. Without a `reason`, the set for the records of this `version` is active."""
 
     version: str
     reason: str | None = None
@@ -17,7 +17,7 @@ class ServedSet(Struct, frozen=True, omit_defaults=True):
 
 
 class ServedSets(Struct, frozen=True):
-    """The boot directory of one head. `url` is None if it has none. With a `reason`, no set is known to be in force."""
+    """The boot directory of one head. `url` is None if it has none. With a `reason`, no set is known to be active."""
 
     url: str | None = None
     sets: dict[str, ServedSet] = {}
@@ -25,7 +25,7 @@ class ServedSets(Struct, frozen=True):
 
 
 class SetHeads(Struct, frozen=True, omit_defaults=True):
-    """The heads that have a boot directory or did not answer, and whether the current set is in force on them."""
+    """The heads that have a boot directory or did not answer, and whether the current set is active on them."""
 
     uid: str
     name: str

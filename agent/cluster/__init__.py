@@ -1,1 +1,1 @@
-"""Joining, leaving and recovering a cluster, and the members of etcd."""
+"""Joining, leaving and recovering a cluster, and the etcd members."""

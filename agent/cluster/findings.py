@@ -1,4 +1,4 @@
-"""Findings about the database: its age and size, and the members of etcd."""
+"""Findings about the database: its age and size, and the etcd members."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ _RECOVER = Message(
     "if they will not come back, run on one head that remains `{}`", ctl("database", "recover", root=True)
 )
 _HEAD_WAS_REMOVED = Message(
-    "wait: the agents take a removed head out of the database within a minute; if not, see `{}`", _AGENT_JOURNAL
+    "wait: the agents remove the etcd member of a removed head within a minute; if not, see `{}`", _AGENT_JOURNAL
 )
 _LAST_RESORT = Message(
     ". The heads are up, so use `{}` only if their data are lost", ctl("database", "recover", root=True)
@@ -198,7 +198,7 @@ async def _examine_members(
     if self_uid in with_agent and self_uid not in _head_uids(voters):
         started = statuses[self_uid].since
         if has_just_returned(started, with_agent[self_uid].joined, clock.now()):
-            rebooting.add(self_uid)  # One of two heads gives up its vote for a reboot.
+            rebooting.add(self_uid)  # One of two heads removes its etcd member for a reboot.
     can_write = database.records.has_quorum
     stopped = () if can_write else await running.list_stopped_etcd()
     answering = await running.list_answering(uid for uid in up if uid in _list_unchecked(members))
@@ -227,7 +227,7 @@ async def _examine_members(
     is_answering = any(member.head_uid == self_uid and member.healthy for member in members)
     if is_answering and (versions := await database.etcd.read_versions()):
         findings += check_etcd_version(versions)
-    # One of two heads gives up its vote for a reboot. That does not end the warning about two voters.
+    # One of two heads removes its etcd member for a reboot. That does not end the warning about two voters.
     standing = [_ALL_VOTERS] if len(with_agent) == 2 else []
     return DoctorCheckResult(findings, {"members": line}, unknown_subjects=standing)
 
@@ -265,7 +265,9 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         detail = f"the records are {format_duration(facts.staleness)} old, and cannot be written: no quorum"
         first: Text = "start the other voters"
         if facts.uses_site_etcd:
-            first = Message("check the members of the site's etcd, and the way to them: {}", ", ".join(facts.endpoints))
+            first = Message(
+                "check the members of the site's etcd, and the network to them: {}", ", ".join(facts.endpoints)
+            )
         todo = Message("{}; {}", first, _RECOVER)
         if facts.is_majority_running:
             todo = Message.of(_advise_running_heads(facts.peer_port), _NO_RECOVERY)
@@ -300,7 +302,7 @@ def check_members(
     can_write: bool = False,
     peer_port: int = _DEFAULT_PEER_PORT,
 ) -> list[Finding]:
-    """Check the members of etcd, and how many more may fail.
+    """Check the etcd members, and how many more may fail.
 
     `heads` are the uids of all heads with an agent, and `maintenance`, `up` and `down` those of heads in that state.
     The heads in `starting` have joined or come up within MAX_START_TIME. `can_write`: the database has its quorum,
@@ -375,13 +377,13 @@ def check_members(
         if member.head_uid in excused:
             continue
         answers = member.healthy or member.lags
-        detail = "its member has no vote" + (": it has not caught up" if answers else ", and does not answer")
+        detail = "its etcd member is a learner" + (": it has not caught up" if answers else ", and does not answer")
         advice = advise(member.head_uid) if member.head_uid in heads else _HEAD_WAS_REMOVED
         subject, silent = head_name(member.head_uid, self_uid), [] if member.healthy else [member.head_uid]
         found.append(warning(_MEMBERS, subject, detail, advice, cause="member-without-vote", items=silent))
     if needs_voter and len(voters) == len(members):
         for uid in sorted(set(heads) - _head_uids(members) - excused.keys()):
-            detail = "it has no member of the database"
+            detail = "it has no etcd member"
             found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
 
@@ -436,7 +438,7 @@ def _advise_head_without_vote(
     if absent_voters:
         return Message("wait for {}: etcd adds no voter meanwhile", Message.join(", ", map(head, absent_voters)))
     if uid in starting:
-        return "wait a minute: the agents add its vote"
+        return "wait a minute: the agents make it a voter"
     return Message(
         "run there `{}` and `{}`. If they name no cause, check the firewalls",
         ctl("doctor", on=uid),

@@ -64,7 +64,7 @@ def check_pending_change(state: MembershipState) -> list[Finding]:
     """Report a join or a leave that waits for the other heads."""
     if state is MembershipState.JOINING:
         detail = "it is joining a cluster, and accepts no changes until that answers"
-        todo = Message("start the heads of that cluster, or give up with `{}`", ctl("join", "--abort", root=True))
+        todo = Message("start the heads of that cluster, or abort with `{}`", ctl("join", "--abort", root=True))
         return [warning("cluster", THIS_HEAD, detail, todo, cause="join-pending")]
     if state is MembershipState.LEAVING:
         detail = "it is leaving its cluster, and waits for the other heads to remove it"

@@ -32,7 +32,7 @@ class JoinBody(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=Tr
     token: Annotated[str, Meta(max_length=8192, description="A token of the cluster with HeadsJoin")]
     ca_sha256: Annotated[str, Meta(max_length=200, description="SHA-256 of that head's CA in DER")]
     force: Annotated[bool, Meta(description="Replace this head's own objects by those of the cluster")] = False
-    witness: Annotated[bool, Meta(description="Only add a vote to the database, without becoming a head")] = False
+    witness: Annotated[bool, Meta(description="Only add an etcd voter, without becoming a head")] = False
 
     @override
     def __repr__(self) -> str:

@@ -76,7 +76,7 @@ class UpgradedRecords:
         except (Conflict, NotFound, PreconditionFailed):
             return  # Another head has changed the same records. The next call sees that.
         except OSError as err:
-            raise Unavailable(f"cannot put away {err.filename}: {err.strerror}") from err
+            raise Unavailable(f"cannot archive {err.filename}: {err.strerror}") from err
 
     async def check(self) -> DoctorCheckResult:
         """Return the findings about the upgrade."""

@@ -51,7 +51,7 @@ class Config:
     store_from_platform: bool = False
     """True if there is a base.ini, unless it is certain that `files.root` is not the file store of the platform."""
     store_doubt: str = ""
-    """If base.ini does not tell which directory that store is: its path, with the reason."""
+    """If base.ini does not determine which directory that store is: its path, with the reason."""
     root_doubt: str = ""
     """If `files.root` is only one of several readings of base.ini: the reason. Then no file is unused."""
     doubts: tuple[str, ...] = field(default=(), compare=False)

@@ -37,7 +37,7 @@ class DatabaseLine(Struct, frozen=True):
 
 
 class DatabaseMember(Struct, frozen=True):
-    """One member of etcd."""
+    """One etcd member."""
 
     head: str
     """The uid of its head. Empty if it belongs to no head."""
@@ -53,7 +53,7 @@ class DatabaseMember(Struct, frozen=True):
 
 
 class MembersLine(Struct, frozen=True):
-    """The members of etcd. `well` of the `voters` answer and do not lag."""
+    """The etcd members. `well` of the `voters` answer and do not lag."""
 
     voters: int
     well: int

@@ -179,7 +179,7 @@ def check_unread_texts(unread: Sequence[UnreadText]) -> list[Finding]:
         return []
     detail = join_some([f"{text.filename} {text.explanation}" for text in unread])
     todo = Message(
-        "put it right, or remove the reference to it. Until then only the files that it last named are kept. See: {}",
+        "correct it, or remove the reference to it. Until then only the files that it last named are kept. See: {}",
         ctl("files", "references", *operands(unread[0].filename)),
     )
     items = [text.filename for text in unread]

@@ -274,7 +274,7 @@ def check_head_states(
 
 def _report_stop(head: HeadFacts, stop: PlannedStop) -> Finding:
     time = rfc3339(stop.time.replace(microsecond=0))
-    detail = Message("its agent has stopped in order {}, as for a reboot", moment(time, "at "))
+    detail = Message("its agent has stopped cleanly {}, as for a reboot", moment(time, "at "))
     todo = Message("wait for it to return; if it should be back by now, {}", _look_at(head.uid))
     if head.state == "unknown":  # Without a quorum there is no verdict.
         return warning("heads", head.uid, detail, todo, cause="head-not-up")

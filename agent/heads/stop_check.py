@@ -56,15 +56,15 @@ def _find_obstacle(
     voters = [member for member in members if member.is_voter]
     if uid not in {voter.head_uid for voter in voters}:
         if len(voters) == 1 and uid in up and heads[uid].peer_url:
-            return StopObstacle.VOTE_DUE, "it is about to get the second vote, which the database then needs"
+            return StopObstacle.VOTE_DUE, "it is about to become the second voter, which the database then needs"
         return None, "the database does not need it"
     if len(voters) == 1:
-        return StopObstacle.ONLY_VOTER, "it is the only head with a vote in the database"
+        return StopObstacle.ONLY_VOTER, "it is the only etcd voter"
     # A head without a peer URL is giving up its vote.
     staying = {other for other, head in others.items() if head.peer_url and other in up}
     remaining = sum(voter.head_uid in staying and bool(voter.healthy) for voter in voters)
     if len(voters) == 2 and remaining == 1:
-        return None, "at a shutdown it leaves the database to the other voter"
+        return None, "at a shutdown it removes its etcd member, and the other voter continues"
     needed = quorum_size(len(voters))
     count = f"{remaining} of {len(voters)} voters would remain, and the database needs {needed}"
     return (None if remaining >= needed else StopObstacle.QUORUM), count

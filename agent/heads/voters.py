@@ -1,4 +1,4 @@
-"""The rules for the members of etcd: which heads have one, and which have a vote. Pure functions."""
+"""The rules for the etcd members: which heads have one, and which have a vote. Pure functions."""
 
 from __future__ import annotations
 
@@ -162,10 +162,10 @@ def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> Text | No
         return "it holds the only copy of the database"
     answering = sum(bool(member.healthy) for member in rest)
     if answering < quorum_size(len(rest)):
-        heads = "head" if len(rest) == 1 else "heads"
+        noun = "voter" if len(rest) == 1 else "voters"
         silent = Message.join(", ", (advice.head(member.head_uid) for member in rest if not member.healthy))
         reason = (
-            f"the database would lose its quorum: {answering} of the other {len(rest)} {heads} that hold it "
+            f"the database would lose its quorum: {answering} of the other {len(rest)} {noun} "
             f"{'answers' if answering == 1 else 'answer'}, and {quorum_size(len(rest))} must"
         )
         return Message("{}. There is no answer from {}", reason, silent)

@@ -55,7 +55,7 @@ class FailureDetector:
         self.peers: dict[str, MonitoredPeer] = {}
         """The other heads by uid, as of the last tick."""
         self.follows_crash = False
-        """The last run of this agent did not stop in order."""
+        """The last run of this agent did not stop cleanly."""
         self._get_members = get_members
         self._can_write = can_write
         self._is_removed = is_removed

@@ -64,7 +64,7 @@ class LossHistory:
         await self._save_now()
 
     async def end_run(self) -> None:
-        """Record that this agent stops in order. If the disk fails, the next run takes the stop for a crash."""
+        """Record that this agent stops cleanly. If the disk fails, the next run takes the stop for a crash."""
         self._state.is_running = False
         await self._save_now()
 

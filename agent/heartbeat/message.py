@@ -42,7 +42,7 @@ class HeartbeatMessage(Struct, frozen=True, omit_defaults=True):
     restarts: Mapping[str, tuple[RunId, Age]] = {}
     """Like `stopped`, for the heads whose announced restart is not overdue. Heads before 0.8.0 ignore it."""
     crashed: bool = False
-    """The run before this one did not stop in order. Heads before 0.8.0 never send it."""
+    """The run before this one did not stop cleanly. Heads before 0.8.0 never send it."""
 
 
 class _CoreMessage(Struct, frozen=True):

@@ -36,7 +36,7 @@ async def heartbeat_metrics(
     )
     yield gauge(
         "planned_stop",
-        "1 if another head has stopped in order, as for a reboot, and still has time to return.",
+        "1 if another head has stopped cleanly, as for a reboot, and still has time to return.",
         stops.judge_all(),
         "head",
     )

@@ -14,7 +14,7 @@ from agent.tls.client_contexts import pinned_ca_context, unverified_context
 UNVERIFIED_TIMEOUT = 10.0
 """Seconds."""
 REQUEST_TIMEOUT = 60.0
-"""Seconds. The other head may have to change the members of etcd first."""
+"""Seconds. The other head may have to change the etcd members first."""
 _ACK_TIMEOUT = 5.0
 _MAX_UNVERIFIED_BYTES = 2**20
 """The maximum size of a response that is not verified."""

@@ -203,7 +203,7 @@ def _authenticate_by_address(
         raise NotAuthenticated(f"{address} is this head's own address")
     uids = [uid for uid, record in members.heads.items() if uid != members.self_uid and _has_address(record, address)]
     if len(uids) > 1:
-        raise NotAuthenticated(f"{address} is in the records of {len(uids)} heads, so it does not tell which one calls")
+        raise NotAuthenticated(f"{address} is in the records of {len(uids)} heads, so it does not identify the caller")
     if not uids:
         raise NotAuthenticated(f"{address} is in no record of another head")
     return AuthenticatedPeer(uids[0], "address")

@@ -4,7 +4,7 @@ import { badge, button, confirm, element, message, renderTable, time } from "./e
 const LEVELS = ["failed", "warning", "ok"];
 const isAvailable = ({ state }) => state === "ready" || state === "idle";
 
-// An agent of 0.2 tells only whether a service is up.
+// An agent of 0.2 reports only whether a service is up.
 function withState(service) {
     const isUp = service.status === "up";
     return {

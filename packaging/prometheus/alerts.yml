@@ -10,7 +10,7 @@ groups:
           last_over_time(clusterware_head_info[30d])
           and on (head) (clusterware_head_state{state="maintenance"} == 1)
 
-      # The heads that have stopped in order, as for a reboot, and still have time to return. The other heads report
+      # The heads that have stopped cleanly, as for a reboot, and still have time to return. The other heads report
       # this, and none of them may disagree. So a single head is never among them.
       - record: clusterware_head:planned_stop
         expr: min by (head) (clusterware_head_planned_stop) == 1
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that the database has no quorum"
           description: "Reads return old data, marked as stale. Writes fail."
-          action: "`cw-headctl doctor` names the members that do not answer. Start their heads again, and run `systemctl status clusterware-head-agent-etcd` there. If they will not come back, run this on one head only: `cw-headctl database recover`."
+          action: "`cw-headctl doctor` names the etcd members that do not answer. Start their heads again, and run `systemctl status clusterware-head-agent-etcd` there. If they will not come back, run this on one head only: `cw-headctl database recover`."
 
       - alert: ClusterWareDatabaseStale
         expr: clusterware_head_database_stale_seconds > 600

@@ -50,7 +50,7 @@ def test_the_agents_remove_the_member_of_a_removed_head() -> None:
     found = [member("a"), member("b", well=False), member("c")]
     (finding,) = check_members(found, ("a", "c"), "a")
     assert (finding.level, finding.subject) == (Level.WARNING, "b")
-    assert "take a removed head out of the database" in str(finding.todo)
+    assert "remove the etcd member of a removed head" in str(finding.todo)
     assert "evict" not in str(finding.todo)
 
     (finding,) = check_members([*found, member("d", well=False), member("e")], ("a", "c", "d", "e"), "a")

@@ -107,14 +107,14 @@ async def test_the_own_member_is_gone_and_hangs(site: Site) -> None:
     (head, other, _), (member, _, _) = await with_own_members(site)
     member.has_power = False
     await member.end(signal.SIGKILL)
-    await is_named(head, "member of the database does not answer", "journalctl -u clusterware-head-agent-etcd")
+    await is_named(head, "etcd member does not answer", "journalctl -u clusterware-head-agent-etcd")
     await rest_works(head, everything(head), pause=1)
     member.has_power = True
     await soon(partial(is_well, head))()
 
     with member.frozen():
         await is_named(other, "2 of 3 voters", "journalctl -u clusterware-head-agent-etcd")
-        await is_named(head, "member of the database does not answer", "journalctl -u clusterware-head-agent-etcd")
+        await is_named(head, "etcd member does not answer", "journalctl -u clusterware-head-agent-etcd")
         await rest_works(head, everything(head), pause=1)
     await soon(partial(is_well, other))()
     await soon(partial(is_well, head))()

@@ -194,7 +194,7 @@ STOP = PlannedStop(NOW, NOW + timedelta(minutes=10))
 def test_a_planned_stop_is_a_warning_with_its_time(state: str, cause: str) -> None:
     (finding,) = check_head_states(ME, [head(ME), head(A, state, stop=STOP)], "majority", FIREWALL)
     assert (finding.level, finding.cause) == (Level.WARNING, cause)
-    assert "stopped in order at 2026-11-24T00:00:00" in finding.detail
+    assert "stopped cleanly at 2026-11-24T00:00:00" in finding.detail
     assert "evict" not in str(finding.todo)
 
 

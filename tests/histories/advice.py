@@ -41,7 +41,7 @@ def join_as_advised(head, sponsor):
             if eviction := re.search(r"cw-headctl (heads evict \w+)", ctl(head, "leave", "--yes").stderr):
                 ctl(head, *eviction[1].split(), "--yes")
         elif "--force" in done.stderr:
-            assert _WARNING.search(done.stderr) or "give up its records" in done.stderr, done.stderr
+            assert _WARNING.search(done.stderr) or "discard its records" in done.stderr, done.stderr
             done = join(head, sponsor, "--force")
             assert done.returncode or not before or "backup" in done.stderr, done.stderr
         return done.returncode == 0

@@ -91,7 +91,7 @@ def test_this_heads_own_record_authenticates_nobody() -> None:
 
 def test_an_address_of_two_heads_is_refused() -> None:
     who = members({PEER: head(None, "192.0.2.9"), OTHER: head(None, "::ffff:192.0.2.9")})
-    assert "does not tell which one" in refusal(who, "192.0.2.9").reason
+    assert "does not identify the caller" in refusal(who, "192.0.2.9").reason
 
 
 def test_the_order_of_the_modes_grants_nothing() -> None:

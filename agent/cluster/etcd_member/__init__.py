@@ -1,1 +1,1 @@
-"""This head's member of etcd: its files, its unit, its vote, and the changes of all members."""
+"""This head's etcd member: its files, its unit, its vote, and the changes of all members."""

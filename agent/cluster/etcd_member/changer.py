@@ -131,14 +131,14 @@ class MemberChanger:
         """Forward a request to this head's member. Returns the HTTP status and the chunks of the response."""
         url = self._client_url()
         if url is None:
-            raise Unavailable("this head has no member of the database", code="no-member")
+            raise Unavailable("this head has no etcd member", code="no-member")
         try:
             async with self._client.session.post(
                 f"{url}/v3/{path}", data=body, **self._client.tls_options(url)
             ) as response:
                 yield response.status, response.content.iter_any()
         except (RetryElsewhere, OSError, aiohttp.ClientError) as err:
-            reason = f"this head's member of the database does not answer: {describe_error(err)}"
+            reason = f"this head's etcd member does not answer: {describe_error(err)}"
             raise Unavailable(reason, code="member-down") from err
 
     async def next_change(

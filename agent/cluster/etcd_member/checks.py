@@ -103,7 +103,7 @@ class MemberChecks:
         if installed == status.version:
             return None
         problem = version_problem(installed, cluster_version, status.version)
-        return problem and f"this head's member of the database still runs, but would not start again: {problem}"
+        return problem and f"this head's etcd member still runs, but would not start again: {problem}"
 
     async def is_ahead(self, member: LocalMember, listed: Sequence[ListedMember]) -> bool:
         """Return whether a member has applied more than a quorum of the others has committed.

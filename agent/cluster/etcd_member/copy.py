@@ -151,7 +151,7 @@ class MemberCopy:
             raise await self._describe_exit(tool.name, status)
 
     async def _start_unit(self, stack: contextlib.AsyncExitStack) -> bool:
-        """Return whether the unit runs. Its job does not tell a failure of etcd from one of the sandbox."""
+        """Return whether the unit runs. Its job does not distinguish a failure of etcd from one of the sandbox."""
         await self._stop_unit()
         stack.push_async_callback(self._stop_unit)
         try:

@@ -1,4 +1,4 @@
-"""Metrics of the members of etcd."""
+"""Metrics of the etcd members."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.web.metrics.exposition import gauge
 async def member_metrics(
     list_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]], has_quorum: Callable[[], bool]
 ) -> AsyncIterator[Metric]:
-    """Ask the members of etcd for their status, and yield it."""
+    """Ask the etcd members for their status, and yield it."""
     members: dict[str, EtcdMemberStatus] = {}
     with contextlib.suppress(AgentError, TimeoutError):
         async with asyncio.timeout(2 * STATUS_TIMEOUT):  # A member that hangs must not hide the others.

@@ -40,7 +40,7 @@ def next_own_member_step(
     """Return the next step.
 
     `head`: this head's record. `member`: this head's member as etcd lists it. `has_data`: its data directory has data.
-    `is_lost`: it does not stay up although the others have a quorum. `is_leaving`: this head gives up its member.
+    `is_lost`: it does not stay up although the others have a quorum. `is_leaving`: this head removes its member.
     `peer_url`: the URL that a member would have at this head's present address.
     """
     if head is None:  # The member runs until it is removed, because that may need its vote.

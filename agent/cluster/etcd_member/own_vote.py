@@ -17,7 +17,7 @@ class ShutdownStep(Enum):
     AWAIT_SUCCESSOR = auto()
     """This head is the only voter, and another head is about to get a vote."""
     GIVE_UP = auto()
-    """Give up the member, which is one of two voters or would become one."""
+    """Remove the member, which is one of two voters or would become one."""
 
 
 def next_shutdown_step(

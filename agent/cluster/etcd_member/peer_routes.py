@@ -29,7 +29,7 @@ ETCD_PATHS = (
     "v3/maintenance/defragment",
     "v3/maintenance/transfer-leadership",
 )
-"""Requests for records, for a clean of the database, and for the lead. No request changes the members of etcd."""
+"""Requests for records, for a clean of the database, and for the lead. No request changes the etcd members."""
 
 
 async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None, store: RecordStore) -> Result:

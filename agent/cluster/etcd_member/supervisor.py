@@ -65,8 +65,8 @@ REFUSED_START_INTERVAL = 60.0
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = Message(
-    "this head's member of the database has no data. The other heads replace it when a majority of the "
-    "members runs: start those that are down. Only if that is impossible, run on another head: {}",
+    "this head's etcd member has no data. The other heads replace it when etcd has a quorum: "
+    "start the heads that are down. Only if that is impossible, run on another head: {}",
     ctl("database", "recover", on="other", root=True),
 )
 
@@ -172,7 +172,7 @@ class MemberSupervisor:
         return await self._checks.read_versions(self._membership.etcd_version, status)
 
     async def remove_own_member(self) -> None:
-        """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
+        """Ask the others to remove this head's etcd member, and wait for that. Raises Unavailable."""
         self._gives_up_member = True
         while True:
             await self._registry.set_peer_url(None)
@@ -226,7 +226,7 @@ class MemberSupervisor:
         elif status is not None and has_revoked:
             await interruptions.close_revoked_connections(self._local_member(), self._signatures.signers)
         elif status is not None:
-            await interruptions.run_in_turn("restart this head's member of the database", self._restart_member)
+            await interruptions.run_in_turn("restart this head's etcd member", self._restart_member)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
         has_work = change or self.problem or self._silence or must_interrupt
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
@@ -332,7 +332,7 @@ class MemberSupervisor:
             await self._unit.require_binary()
             member = self._local_member("-")
         except Unavailable as err:
-            self.problem = Message("this head cannot hold the database: {}", err)
+            self.problem = Message("this head cannot run an etcd member: {}", err)
             return False
         self.problem = await self._checks.new_member_problem(member, listed)
         return self.problem is None
@@ -404,7 +404,7 @@ class MemberSupervisor:
             raise Unavailable(self._refusal, code="member-down")
         is_late = self._silence.observe(self._clock.monotonic()) > READY_TIMEOUT
         self.problem = (
-            Message("this head's member of the database does not answer: {}", SEE_MEMBER_JOURNAL)
+            Message("this head's etcd member does not answer: {}", SEE_MEMBER_JOURNAL)
             if is_late and self._store.has_quorum
             else None
         )

@@ -118,7 +118,7 @@ class EtcdUnit:
     def _check_may_start(self) -> None:
         """Refuse a start that was decided before `shut_down` had ended."""
         if self._is_shut_down:
-            raise Unavailable("cannot start the database: this head has given up its member", code="member-down")
+            raise Unavailable("cannot start the database: this head has removed its etcd member", code="member-down")
 
     async def _stop(self) -> None:
         if await prepare_in_thread(self._disks, partial(file_presence.exists, self._settings_file)):

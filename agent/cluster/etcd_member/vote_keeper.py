@@ -53,7 +53,7 @@ class VoteKeeper:
         # The last pass may have been seconds ago, so ask etcd before this head is called not ready.
         if self._is_vote_due(self._cluster.listed) and self._is_vote_due(await self._cluster.read_members()):
             return Message(
-                "this head waits for its vote in the database. If this lasts for a minute, run: {}", ctl("status")
+                "this head waits to become an etcd voter. If this lasts for a minute, run: {}", ctl("status")
             )
         return None
 

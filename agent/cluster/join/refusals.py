@@ -93,7 +93,7 @@ def explain_joined(others: Sequence[str], *, is_same_cluster: bool, has_quorum: 
     return Message(
         "cannot join: this head is in a cluster with {}, and the head at this URL is in another one. To add "
         "that head to this cluster, run here `{}`, and there the printed command. Only if this head is to "
-        "give up its records for those of the other cluster, {}",
+        "discard its records for those of the other cluster, {}",
         Message.of(head(others[0]), join_some([""], total=len(others))),
         ctl("token", "--join", root=True),
         move,

@@ -97,7 +97,7 @@ class DatabaseManager:
         records = self.records
         data = self.etcd.data_directory if self.etcd is not None else None
         if data is None or not isinstance(records, EtcdStore):
-            return RecordSource("copy", "this head has no member of the database")
+            return RecordSource("copy", "this head has no etcd member")
         problem = None if records.has_quorum else await self._load_member(records, data)
         is_from_member = self._member_revision == records.revision
         source: Literal["member", "copy"] = "member" if is_from_member else "copy"
@@ -105,7 +105,7 @@ class DatabaseManager:
             return RecordSource(source, problem, unread_data=str(data))
         if is_from_member:
             return RecordSource(source, "it has newer records than the agent's copy")
-        return RecordSource(source, "this head's member of the database has no newer records")
+        return RecordSource(source, "this head's etcd member has no newer records")
 
     async def _load_member(self, records: EtcdStore, data: Path) -> str | None:
         """Return why the agent may still lack records that the member has."""
@@ -124,11 +124,11 @@ class DatabaseManager:
         if log_problem is None:
             return None
         if problem := await load(with_log=False):
-            return f"this head's member of the database may have newer records, but cannot be read: {problem}"
+            return f"this head's etcd member may have newer records, but cannot be read: {problem}"
         # etcd does not start on a log in which its member was removed. It has applied all entries before that one.
         if self.etcd is not None and self.etcd.is_shut_out:
             return None
-        return f"the log of this head's member may have newer records, but cannot be read: {log_problem}"
+        return f"the log of this head's etcd member may have newer records, but cannot be read: {log_problem}"
 
     async def remove_own_member(self) -> None:
         """Remove this head's member from etcd."""

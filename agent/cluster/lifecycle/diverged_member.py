@@ -29,7 +29,7 @@ async def restart_if_diverged(
     if url is None:
         return
     # The claim also covers the removal, because a recovery or a leave would read the member's data.
-    async with backups.exclusive("replace a member of the database") as claim:
+    async with backups.exclusive("replace an etcd member") as claim:
         backup = await _back_up_member(runtime, database, registry, url)
         await backups.mark_overwritten(backup)
         log.error(

@@ -298,7 +298,7 @@ class MembershipManager:
         return directory, origin
 
     async def _finish_leave(self, directory: MembershipDirectory, change: MembershipChange) -> LeaveResult:
-        """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
+        """Remove the etcd member, copy the records, delete this head's record, and switch to the new directory."""
         uid, others, cluster = self._registry.self_uid, self._checks.other_heads(), uuid4().hex
         steps = change.steps
         tokens = await self._tokens.list_valid([uid])
@@ -307,12 +307,12 @@ class MembershipManager:
                 state = await self._ask_state()
                 has_copy = await self._disks.state.run(directory.has_records)
                 if has_copy and not self._store.has_quorum and self._checks.is_left_behind():
-                    break  # It has given up its member, and no head is left that could confirm the rest.
+                    break  # It has removed its etcd member, and no head is left that could confirm the rest.
                 if state is not MembershipState.REMOVED:
                     await self._tokens.revoke_issued_by(uid)
                     log_ended(tokens)
                     tokens = {}
-                    with steps.record("give up this head's part of the database"):
+                    with steps.record("remove this head's etcd member"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)
                     with steps.record("leave the list of heads"):

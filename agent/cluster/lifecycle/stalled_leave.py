@@ -41,7 +41,7 @@ async def _find_obstacle(list_members: ListMembers, registry: HeadRegistry) -> M
             members = await list_members()
     except (AgentError, TimeoutError):
         others = _join_heads(set(registry.members.heads) - {registry.self_uid})
-        return Message("this head cannot list the members of the database. Check that the agent runs on {}", others)
+        return Message("this head cannot list the etcd members. Check that the agent runs on {}", others)
     silent = {member.head_uid for member in members if member.is_voter and not member.healthy} - {registry.self_uid}
     if not silent:
         return None

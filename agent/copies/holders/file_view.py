@@ -61,7 +61,7 @@ class FileView:
     is_complete: bool = True
     """False if the objects could not be read. Then `filenames` are those that other heads have named."""
     lacking_on_0_2: Mapping[str, Collection[str]] = field(default_factory=dict)
-    """The files that heads with version 0.2.0 lack, if they answered. Such a head does not tell which ones it has."""
+    """The files that heads with version 0.2.0 lack, if they answered. Such a head does not report the files it has."""
     down: Collection[str] = ()
     """The heads that were not asked, because they are down."""
 

@@ -6,7 +6,7 @@ from typing import Any
 
 
 def is_old_version(version: str | None) -> bool:
-    """Return whether an agent of this version is older than 0.3.0. The first release does not tell its version."""
+    """Return whether an agent of this version is older than 0.3.0. The first release does not report its version."""
     return version is None or version.startswith("0.2.")
 
 

@@ -81,7 +81,7 @@ def to_details(details: dict[str, Any]) -> ServiceDetails:
 
 
 def to_results(data: list[dict[str, Any]]) -> list[ServiceResult]:
-    """Decode the data of POST /head/services. An agent of 0.2 does not tell what has changed."""
+    """Decode the data of POST /head/services. An agent of 0.2 does not report what has changed."""
     results = []
     for service in data:
         actions = [{"changed": step["result"] != "skipped", **step} for step in service["actions"]]
@@ -120,7 +120,7 @@ def _assess(row: dict[str, Any]) -> dict[str, Any]:
         "should_run": should_run,
         **row,
         "state": state,
-        "reason": f"systemd calls it {active_state}; an agent of 0.2 tells no more",
+        "reason": f"systemd calls it {active_state}; an agent of 0.2 reports no more",
         "level": "failed" if should_run and not is_up else "ok",
         "command": None,
         "expected": is_up or should_run,

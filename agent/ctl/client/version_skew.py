@@ -43,7 +43,7 @@ def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
 
 
 def _request_version(agent: AgentEndpoint) -> str | None:
-    """Return the version of the agent, or None if it does not tell."""
+    """Return the version of the agent, or None if it does not report it."""
     try:
         data = request(agent, DESCRIBE_AGENT, doing="ask for the version", timeout=10.0).raw_data
     except CliError:

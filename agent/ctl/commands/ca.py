@@ -27,7 +27,7 @@ from agent.ctl.display.result import Result
 from agent.heads.wire import HeadSummary
 
 _ROTATION_TIMEOUT = 120.0
-"""Seconds for the request, and again for the return of this head's member of the database."""
+"""Seconds for the request, and again for the return of this head's etcd member."""
 _POLL_INTERVAL = 0.5
 _SHOW = "show the CA"
 _ROTATE = "rotate the CA"
@@ -98,7 +98,7 @@ def _wait_for_member(agent: AgentEndpoint) -> None:
         if time.monotonic() > deadline:
             raise CliError(
                 Message(
-                    "this head has its new CA, but its member of the database is not back yet. The agent continues by "
+                    "this head has its new CA, but its etcd member is not back yet. The agent continues by "
                     "itself. Run: {}",
                     ctl("status"),
                 )

@@ -35,7 +35,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--ca-sha256", metavar="HASH", help="the SHA-256 of that head's CA")
     parser.add_argument("--force", action="store_true", help="replace this head's own objects by those of the cluster")
     parser.add_argument(
-        "--witness", action="store_true", help="only add a vote to the database: for a small machine that is not a head"
+        "--witness", action="store_true", help="only add an etcd voter: for a small machine that is not a head"
     )
     parser.add_argument("--abort", action="store_true", help="abort a pending join")
 

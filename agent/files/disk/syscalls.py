@@ -124,7 +124,7 @@ def shared_extents(fd: int) -> tuple[tuple[int, int], ...]:
 
 
 def _read_extents(fd: int, offset: int) -> list[tuple[int, ...]]:
-    """Return the next extents from an offset in the file, or none if the file system does not tell."""
+    """Return the next extents from an offset in the file, or none if the file system does not report them."""
     buffer = bytearray(_FIEMAP.size + _MAX_EXTENTS * _EXTENT.size)
     _FIEMAP.pack_into(buffer, 0, offset, 2**64 - 1 - offset, 0, 0, _MAX_EXTENTS, 0)
     try:

@@ -114,7 +114,7 @@ class AccessAdviser:
         if private:
             sentences.append(f"The agent cannot look into {join_some(sorted(private))}: check that no node needs them.")
         sentences.append(
-            "The next command changes the group and the mode of every directory there for good. "
+            "The next command changes the group and the mode of every directory there permanently. "
             "`files restore` does not undo that, which matters for a root file system."
         )
         needs_force = safety_refusal(removable, named.scanned, named.referenced)

@@ -1,4 +1,4 @@
-"""Stores uploaded files under new names, and then writes the record. Until then the old content is in force."""
+"""Stores uploaded files under new names, and then writes the record. Until then the old content is used."""
 
 from __future__ import annotations
 

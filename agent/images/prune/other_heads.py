@@ -49,7 +49,7 @@ async def ask_needed_images(
             pass  # Handled below, like an error status.
         if status.is_up(uid):
             status_there = ctl("status", on=uid)
-            raise Unavailable(Message("{} does not tell which images it needs. Run: {}", head(uid), status_there))
+            raise Unavailable(Message("{} does not report the images it uses. Run: {}", head(uid), status_there))
         return {}
 
     answers = await asyncio.gather(*map(ask, list_other_stores(members, status)))

@@ -256,7 +256,7 @@ class EtcdClient:
                     await asyncio.sleep(RETRY_DELAY)
         except TimeoutError:
             reason = Message(
-                "the new member of the database is not ready after {} s: see `{}`",
+                "the new etcd member is not ready after {} s: see `{}`",
                 f"{seconds:g}",
                 command("journalctl", "-u", ETCD_UNIT, root=True),
             )
@@ -320,7 +320,7 @@ class EtcdClient:
     def tls_options(self, url: str) -> TlsOptions:
         """Return aiohttp's arguments for TLS. Raises RetryElsewhere if there is no URL or no valid certificate."""
         if not url:
-            raise RetryElsewhere("no head that holds the database is known", sent=False)
+            raise RetryElsewhere("no head with an etcd member is known", sent=False)
         try:
             return self._tls_provider(url)
         except Unavailable as err:
@@ -347,7 +347,7 @@ def _is_read_through_leader(path: str, body: RequestBody) -> bool:
 def no_quorum_reason(reason: Text) -> Message:
     """Return the message for people: the last failure, and what to do."""
     return Message(
-        "cannot reach a quorum of the database's members ({}). The agent continues when they are back. To "
+        "cannot reach a quorum of the etcd members ({}). The agent continues when they are back. To "
         "see why, and what to do if they will not come back, run `{}`",
         reason,
         ctl("doctor"),

@@ -94,13 +94,13 @@ class EtcdMaintenance:
         member = next((member for member in members if member.name == name), None)
         url = self._client.member_url(member) if member is not None else None
         if member is None or url is None:
-            raise NotFound(f"the database has no member {name}")
+            raise NotFound(f"there is no etcd member {name}")
         found = await self._progress.probe(members)
         if not await self._is_full():  # A full etcd accepts no writes anyway.
             if len(found) < len(members):
-                raise Conflict("a member of the database does not answer: the loss of another one may cost the quorum")
+                raise Conflict("an etcd member does not answer: the loss of another one may cost the quorum")
             if any(one.lags for one in found.values()):
-                raise Conflict("a member of the database lags behind: the loss of another one may cost the quorum")
+                raise Conflict("an etcd member lags behind: the loss of another one may cost the quorum")
         await self._client.call_member(url, "maintenance/defragment", {}, EtcdResponse, seconds=CLEAN_TIMEOUT)
         before = found[member.id].status.size if member.id in found else 0
         return max(0, before - (await self._client.status(url)).size)

@@ -1,4 +1,4 @@
-"""Finds the members of etcd that lag behind the committed writes.
+"""Finds the etcd members that lag behind the committed writes.
 
 A member whose disk hangs still answers `maintenance/status` from its memory, and names a leader. But raft gets no
 acknowledgement from it, so it adds nothing to a quorum. Only the index of its last applied entry shows this.

@@ -17,7 +17,7 @@ from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
 _MAX_PIDS = 5
 """The most PIDs that a message lists."""
 _JOB_RESULTS = {
-    "timeout": "it took too long, and systemd stopped waiting",
+    "timeout": "the systemd job timed out",
     "skipped": "systemd skipped it",
     "invalid": "the service is not running",
     "unsupported": "this system does not support it",
@@ -40,7 +40,7 @@ def describe_job_failure(action: ServiceAction, job_result: str, now: Unit | Non
             advice = Message(". Run: {}", command("systemctl", "status", *operands(*missing)))
         return Message("{}, which it requires, did not start{}", join_short_names(missing) or "a unit", advice)
     if job_result == "assert":
-        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}"
+        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not report which'}"
     if job_result == "frozen":
         return _describe_frozen(now)
     if job_result != "failed":

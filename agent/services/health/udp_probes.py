@@ -106,7 +106,7 @@ def _read_ntp(packet: bytes, nonce: bytes) -> ProbeResult | None:
     stratum = packet[1]
     code = packet[12:16]
     if stratum == 0 and code.isalpha() and code not in (b"INIT", b"STEP"):  # These two mean: not synchronised yet.
-        return ProbeResult(f"it refuses to tell the time (kiss-of-death {code.decode()})", restart_may_help=False)
+        return ProbeResult(f"it refuses to serve the time (kiss-of-death {code.decode()})", restart_may_help=False)
     if leap == _NTP_LEAP_UNSYNCHRONISED or not 1 <= stratum <= 15:
         return ProbeResult("its clock is not synchronised", restart_may_help=False)
     return ProbeResult()

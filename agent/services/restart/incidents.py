@@ -28,7 +28,7 @@ class Starter(Enum):
     REQUEST = auto()
     """A caller of the agent's API."""
     EXTERNAL = auto()
-    """systemd does not tell an operator's `systemctl` from other starts."""
+    """systemd does not distinguish an operator's `systemctl` from other starts."""
 
 
 class Incident:

@@ -74,7 +74,7 @@ def advise_on_disconnection(outage: SystemdDisconnected) -> Message:
     """Advise how to bring the bus back, or systemd back to the bus."""
     advice = Message("see `{}`; the agent connects again by itself", command("systemctl", "status", "dbus"))
     if outage.has_bus:
-        return Message("{}. If systemd stays away from the bus, run `{}`", advice, systemctl("daemon-reexec"))
+        return Message("{}. If systemd does not reconnect to D-Bus, run `{}`", advice, systemctl("daemon-reexec"))
     return advice
 
 

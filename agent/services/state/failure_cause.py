@@ -9,7 +9,7 @@ NOT_STARTED = "resources"
 """The result of a service whose program systemd could not start, as when its EnvironmentFile= is missing."""
 
 _RESULTS = {
-    "timeout": "took too long",
+    "timeout": "timed out",
     "watchdog": "missed its watchdog",
     "oom-kill": "ran out of memory",
     "protocol": "did not report its start as its Type= requires",

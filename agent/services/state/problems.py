@@ -117,7 +117,7 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
     if unit.is_frozen:
         return Problem("frozen", outage_level, "it is frozen: its processes get no processor time", advise_thaw(unit))
     if unit.is_stuck_in_reload:
-        detail = "its reload has not ended within systemd's time limit"
+        detail = "its reload has not ended within systemd's timeout"
         return Problem("reload-stuck", Level.WARNING, detail, advise_start(facts))
     if is_starting(unit):
         advice = Message("wait. To see which jobs come first: `{}`", command("systemctl", "list-jobs"))

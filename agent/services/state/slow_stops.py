@@ -28,7 +28,7 @@ def describe_stop_wait(unit: Unit) -> Message:
     """Say what systemd waits for, and until when."""
     wait = Message("systemd waits for {}", _AWAITED.get(unit.sub_state, "its processes to exit"))
     if unit.stop_deadline == math.inf:
-        return Message("{}, without a time limit (TimeoutStopSec=infinity)", wait)
+        return Message("{}, without a timeout (TimeoutStopSec=infinity)", wait)
     if not unit.stop_deadline:
         return wait
     deadline = rfc3339(datetime.fromtimestamp(unit.stop_deadline, UTC))

@@ -75,7 +75,7 @@ def _deaths(
 
 
 def clean_stop(cluster: Cluster, rounds: int) -> Iterator[Row]:
-    """A stop in order, and the start after it."""
+    """A clean stop, and the start after it."""
     stops: list[float] = []
     for number in range(rounds):
         gone = cluster.heads[number % len(cluster.heads)]

@@ -557,7 +557,7 @@ async def test_a_head_with_a_quorum_is_not_ready_while_its_vote_is_due(member: M
         member.changer, member.registry, member.store, lambda: ALL_UP, member.database.remove_own_member
     )
     member.etcd.listed[ME] = replace(MEMBERS[ME], learner=True)
-    assert "waits for its vote" in str(await keeper.problem())
+    assert "waits to become an etcd voter" in str(await keeper.problem())
     member.store.staleness = 60.0
     assert await keeper.problem() is None
     member.store.staleness = None

@@ -87,7 +87,7 @@ async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[Cl
     await wait_for(lambda: not left.records.has_quorum, seconds=30)
 
     plan = await left.agent.cluster.membership.plan_recovery()
-    assert (plan.source, plan.reason) == ("copy", "this head's member of the database has no newer records")
+    assert (plan.source, plan.reason) == ("copy", "this head's etcd member has no newer records")
 
     (left.state / "etcd.data" / DATABASE_FILE).write_bytes(b"damaged" * 4096)
     starts = left.starts
@@ -110,7 +110,7 @@ async def test_with_a_corrupt_log_the_database_file_counts_and_the_result_warns(
 
     plan = await left.agent.cluster.membership.plan_recovery()
 
-    assert plan.reason.startswith("the log of this head's member may have newer records, but cannot be read")
+    assert plan.reason.startswith("the log of this head's etcd member may have newer records, but cannot be read")
     assert plan.unread_data
 
 
@@ -159,7 +159,7 @@ async def test_only_voter_hands_over_and_its_successor_survives_a_power_failure(
         assert first.agent.database.etcd is not None
         assert second.agent.database.etcd is not None
         await wait_for(lambda: first.agent.registry.members.heads[second.uid].peer_url, seconds=30)
-        assert "waits for its vote" in str(await second.agent.cluster.vote.problem())
+        assert "waits to become an etcd voter" in str(await second.agent.cluster.vote.problem())
         assert not (await first.agent.heads.service.check_stop("self")).ok
 
         await first.agent.cluster.vote.prepare_shutdown()

@@ -557,7 +557,7 @@ async def test_a_stalled_leave_blames_no_head_if_the_members_are_not_known(tmp_p
     member = Member(tmp_path, ETCD)
     await member.load(ME, PEER, OTHER)
     error = await wait_until_stalled(list_members, member.registry)
-    assert "this head cannot list the members of the database. Check that the agent runs on" in error.reason
+    assert "this head cannot list the etcd members. Check that the agent runs on" in error.reason
     assert (PEER in error.reason, OTHER in error.reason, ME in error.reason) == (True, True, False)
 
 

@@ -176,7 +176,7 @@ def test_a_recovery_says_which_records_it_takes_before_it_asks(tmp_path: Path) -
     }
     with scripted(tmp_path, answers) as agent:
         refusal = ctl(agent.socket, "database", "recover")
-    assert "come from this head's member of the database: it is newer.\nThe member has 7 images" in refusal.stderr
+    assert "come from this head's etcd member: it is newer.\nThe etcd member has 7 images" in refusal.stderr
 
 
 @pytest.mark.parametrize("store", ["sqlite", "etcd"])

@@ -164,7 +164,7 @@ async def test_one_command_opens_a_tree_and_nothing_else(root, top):
     name = os.fsencode(top).decode(errors="backslashreplace")
     meta = await plan(root, [name], "live/x")
     (grant,) = list_grants(meta)
-    assert "for good" in meta["access"][0].reason
+    assert "permanently" in meta["access"][0].reason
     assert f"{name}/root" in meta["access"][0].reason
 
     with covered(tree / "later", "-t", "tmpfs", "-o", "mode=755", "tmpfs"):

@@ -34,6 +34,6 @@ async def test_an_earlier_release_needs_none():
 
 @pytest.mark.parametrize("response", SILENCE)
 async def test_a_head_that_cannot_tell_stops_the_prune_unless_it_has_failed(response):
-    with pytest.raises(Unavailable, match="does not tell which images"):
+    with pytest.raises(Unavailable, match="does not report the images"):
         await ask(response)
     assert await ask(response, is_up=False) == {}

@@ -124,7 +124,7 @@ async def test_a_kiss_of_death_is_not_good_and_the_answer_to_another_query_is_ig
         query, client = await loop.sock_recvfrom(server, 100)
         server.sendto(b"\x24\x02" + bytes(46), client)
         server.sendto(b"\xe4\x00" + bytes(10) + b"RATE" + bytes(8) + query[40:] + bytes(16), client)
-        assert await result == lasting("it refuses to tell the time (kiss-of-death RATE)")
+        assert await result == lasting("it refuses to serve the time (kiss-of-death RATE)")
 
 
 @pytest.mark.usefixtures("start")

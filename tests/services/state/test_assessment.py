@@ -201,7 +201,7 @@ def test_some_skipped_services_are_no_problem_although_they_have_run(fields):
     ("sub_state", "deadline", "seconds", "words", "offers_kill"),
     [
         ("stop-sigterm", 86400.0, 60, "its processes to exit, until 1970-01-02T00:00:00", True),
-        ("stop", math.inf, 60, "its ExecStop= command to end, without a time limit", True),
+        ("stop", math.inf, 60, "its ExecStop= command to end, without a timeout", True),
         ("stop-sigkill", 0.0, 60, "after SIGKILL", False),
         ("stop-sigterm", 86400.0, 1, "", False),
     ],

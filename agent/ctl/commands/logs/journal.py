@@ -110,7 +110,7 @@ def _match_filters(arguments: Arguments, units: Sequence[str]) -> Iterator[str]:
 
 
 def _match_head(value: str, *, uid_field: str, name_field: str) -> str:
-    # A former head has no record, and a stopped agent tells no uid. The lines still have the name.
+    # A former head has no record, and a stopped agent reports no uid. The lines still have the name.
     if _is_head_name(value):
         return f"{name_field}={value}"
     return f"{uid_field}={value}"

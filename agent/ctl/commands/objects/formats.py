@@ -29,7 +29,7 @@ def recorded_time(mtime: str | None) -> Part | None:
 
 
 def format_in_force(boot_set: SetHeads | None) -> str | None:
-    """Format the number of heads on which a set is in force. None without a set."""
+    """Format the number of heads on which a boot set is active. None without a set."""
     if boot_set is None:
         return None
     serving = len(boot_set.in_force)
@@ -37,7 +37,7 @@ def format_in_force(boot_set: SetHeads | None) -> str | None:
 
 
 def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
-    """Return a sentence for each head on which one of the sets is not in force."""
+    """Return a sentence for each head on which one of the sets is not active."""
     return [
         Message("{} does not serve the current version of {}: {}.", head(uid, "Head "), boot_set.name, reason)
         for boot_set in sets

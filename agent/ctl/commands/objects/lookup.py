@@ -64,7 +64,7 @@ def find_bootconfigs(agent: AgentEndpoint, stored: ReceivedObject, *, force: boo
 def _request_usage(agent: AgentEndpoint, uid: str, *, force: bool) -> ImageUsage | None:
     timeout = _FORCED_USAGE_TIMEOUT if force else DEFAULT_TIMEOUT
     try:
-        images = request(agent, LIST_USAGE, doing="tell what boots it", timeout=timeout).data
+        images = request(agent, LIST_USAGE, doing="determine what boots it", timeout=timeout).data
     except CliError as err:
         if force or is_unavailable(err):
             return None

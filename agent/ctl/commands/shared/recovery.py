@@ -15,14 +15,14 @@ from agent.images.wire import ObjectEndpoints
 
 def describe_source(origin: RecordSource) -> list[str]:
     """Return the lines that say which records a head continues with. None for an agent that does not say it."""
-    names = {"member": "this head's member of the database", "copy": "the agent's copy"}
+    names = {"member": "this head's etcd member", "copy": "the agent's copy"}
     lines = []
     if origin.reason:
         lines.append(f"The records come from {names[origin.source]}: {origin.reason}.")
     if origin.unread_data:
         lines.append(
             "Warning: the last changes of images, boot configurations and other objects may be missing. "
-            f"The member's data stay in {origin.unread_data} until you delete them."
+            f"The etcd member's data stay in {origin.unread_data} until you delete them."
         )
     return lines
 
@@ -44,7 +44,7 @@ def describe_recovery(agent: AgentEndpoint) -> list[Line]:
         repos = "1 repository" if plan.repos == 1 else f"{plan.repos} repositories"
         objects += f", {format_count(plan.bootconfigs, 'boot configuration')} and {repos}"
     if plan.source == "member":
-        content = f"The member has {objects}. Changes that it did not get are lost."
+        content = f"The etcd member has {objects}. Changes that it did not get are lost."
     else:
         content = _copy_line(objects, plan.copy_age)
     return [*describe_source(plan), content, *describe_tokens(plan.tokens)]

@@ -52,6 +52,6 @@ def _request_invitation(agent: AgentEndpoint, lifespan: str) -> Invitation:
         raise CliError(f"cannot {_INVITE}: other heads cannot reach this one. Check [api] listen and url")
     if reply.stale_seconds is not None:
         reason = "the database has no quorum, so no head can join"
-        raise CliError(Message("cannot {}: {}. To see which members are down: {}", _INVITE, reason, ctl("status")))
+        raise CliError(Message("cannot {}: {}. To see which etcd members are down: {}", _INVITE, reason, ctl("status")))
     made = request(agent, MAKE_TOKEN, TokenRequest(("HeadsJoin",), lifespan, "join"), doing=_INVITE).data
     return Invitation(head.url, made.token, read_ca_sha256(agent, _INVITE), made.expires)

@@ -125,4 +125,4 @@ def test_the_own_images_are_listed_although_their_use_is_not_known(tmp_path: Pat
         with scripted(directory, answers) as agent:
             done = ctl(agent.socket, "images")
         assert (done.returncode, rows(done.stdout)["compute"]) == (status, ["2.0 KiB", "-", "unknown", "unknown"])
-        assert "Warning: cannot tell which images are used" in done.stdout
+        assert "Warning: cannot determine which images are used" in done.stdout

@@ -14,7 +14,7 @@ from agent.ctl.display.result import Result
 
 
 def list_bootconfigs(arguments: Arguments) -> Result[BootconfigList]:
-    """List the boot configurations, each with its image, and the number of heads on which its set is in force."""
+    """List the boot configurations, each with its image, and the number of heads on which its boot set is active."""
     agent = arguments.agent
     listed = list_objects(agent, BOOTCONFIG)
     image_names = list_names(agent, IMAGE)

@@ -58,7 +58,7 @@ def _list_all(agent: AgentEndpoint) -> Result[ImageList]:
 
 def _join_with_usage(agent: AgentEndpoint, records: Sequence[ReceivedObject]) -> list[ListedImage]:
     """Return the images of all sources, those of the agent with their records. Raises CliError."""
-    reply = request(agent, LIST_USAGE, doing="tell which images are used")
+    reply = request(agent, LIST_USAGE, doing="determine which images are used")
     by_uid = {record.uid: record for record in records}
     images = []
     for usage, raw in zip(reply.data, reply.raw_data, strict=True):

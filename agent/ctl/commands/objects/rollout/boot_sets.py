@@ -1,4 +1,4 @@
-"""On how many heads the sets of boot configurations are in force, and the wait of `--wait` until they are on all."""
+"""On how many heads the sets of boot configurations are active, and the wait of `--wait` until they are on all."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def to_json_with_set(bootconfig: ReceivedObject, boot_set: SetHeads | None) -> F
 
 
 def wait_for_sets(agent: AgentEndpoint, stored: ReceivedObject, began: float) -> list[SetHeads]:
-    """Wait until the set of a boot configuration, or all sets with an image, are in force. Return these sets.
+    """Wait until the set of a boot configuration, or all sets with an image, are active. Return these sets.
 
     Raises CliError if the heads get no further, or `agent.timeout` after the monotonic time `began`.
     """
