@@ -1,26 +1,21 @@
-"""Public reports about clusters of etcd, k3s and kubeadm, replayed on booted heads. Each docstring names its report."""
+"""A cluster of three heads recovers from faults of addresses, clocks, disks and keys."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 import pytest
 
+from tests.field.cluster.helpers import url_of
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, failing, stop_with_etcd
+from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.heads.network import FIREWALLS
-from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
+from tests.support.heads.operations import member_directories, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
-
-
-def url_of(head: Head, asked: Head) -> str:
-    return str(asked.api("GET", "/heads").data[head.uid]["url"])
 
 
 class TestThreeHeads:
@@ -205,152 +200,3 @@ class TestThreeHeads:
 
         cluster.rejoin(alone)
         recovers(cluster)
-
-
-class TestTwoHeads:
-    @pytest.fixture(scope="class")
-    @staticmethod
-    def cluster(heads: Heads) -> Iterator[Cluster]:
-        cluster = Cluster(heads)
-        cluster.start(heads.boot_all("pair1", "pair2"))
-        cluster.settled()
-        yield cluster
-        heads.shut_down_all(cluster.heads)
-
-    def test_both_heads_reboot_at_the_same_moment(self, cluster: Cluster) -> None:
-        """CorfuDB/CorfuDB#2209. Both give up their votes. No reboot leaves the data of a member behind."""
-        for head in cluster.heads:
-            head.run("systemctl", "poweroff", "--no-block", check=False)
-        everywhere(cluster.heads, lambda head: not head.is_on, "to be off", 60)
-        for head in cluster.heads:
-            head.power_on()
-        recovers(cluster)
-        assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
-
-    @pytest.mark.parametrize("firewall", FIREWALLS)
-    def test_firewall_of_a_head_accepts_no_connections(self, cluster: Cluster, firewall: str) -> None:
-        """Seen in a trial. The head receives no heartbeats, and no third head can say that the other one is up."""
-        other, head = cluster.heads
-        with cluster.run.network.dropped(head.name, "-i eth0 -p tcp --syn", FIREWALLS[firewall]):
-            before = len(head.journal())
-            head.systemctl("restart", UNIT)
-            wait_for(lambda: re.search("Head is down|do not arrive", head.journal()[before:]), "the warning", 60)
-            assert head.api("DELETE", "/heads/down").data == []
-            reports(head, "ports 52390 and 52392 in the firewall of this head")
-            assert head.api("GET", "/heads").data[other.uid]["state"] == "suspect"
-            assert "ports 52390 and 52392 in the firewall of this head" in head.journal()[before:]
-            own_request = "Nothing changed: root asked to evict the heads that are down"
-            assert "evict" not in head.journal()[before:].replace(own_request, "") + problems(head)
-
-            other.stop_agent()  # Now the database says that it is down, and no head can take that back.
-            wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down", 60)
-            other.systemctl("start", "clusterware-head-agent.socket", UNIT)
-
-            def blames_the_firewall() -> bool:
-                removal = head.api("DELETE", "/heads/down")
-                assert removal.data == []
-                return "firewall of this head" in removal.body["kept"][0]["reason"]
-
-            wait_for(blames_the_firewall, "the other agent to answer")
-        recovers(cluster)
-
-    def test_clock_of_one_head_is_wrong(self, cluster: Cluster) -> None:
-        """Seen in a trial. Nothing shows which of two clocks is wrong. A recovery would split a working cluster."""
-        head = cluster.heads[1]
-        head.set_clock("-400d")
-        try:
-            wait_for(lambda: "X-Stale" in head.api("GET", "/heads").headers, "the quorum to be lost")
-            wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down")
-            reports(head, "correct the clock")
-            wait_for(lambda: "clock" in head.api("DELETE", "/heads/down").body["reason"], "the clocks to be compared")
-            assert not re.search("recover|evict", problems(head))
-            commands = (("leave", "--yes"), ("database", "clean", "--yes"), ("heads", "evict", "--down", "--yes"))
-            errors = [failing(head, "cw-headctl", *words).stderr for words in commands]
-            for error in (*errors, head.api("POST", "/images", {"name": "late"}).body["reason"]):
-                assert "clock" in error
-                assert not re.search("recover|--force", error)
-        finally:
-            head.set_clock("")
-        recovers(cluster)
-
-    def test_one_head_gets_a_new_address(self, cluster: Cluster) -> None:
-        """etcd-io/etcd#639. The change of the member's URL needs the vote of that member."""
-        other, head = cluster.heads
-        set_address(head, "10.77.0.202")
-        wait_for(lambda: head.address in url_of(head, other), "the new URL", 90)
-        recovers(cluster)
-
-    def test_head_that_cannot_hold_the_database_does_not_block_the_next_one(self, cluster: Cluster) -> None:
-        """k3s-io/k3s#2306: a learner behind a firewall kept the only place for learners.
-
-        Afterwards there are four heads. One of them has no vote, which is not a problem.
-        """
-        blocked, good = cluster.run.boot_all("pair3", "pair4")
-        with cluster.run.network.closed(blocked.name, 52392):
-            cluster.add([blocked, good])
-            wait_for(lambda: cluster.voters() == 3, "a third vote", 150, pause=1)
-        recovers(cluster, 180)
-
-
-def test_one_of_two_heads_loses_its_etcd_data_during_maintenance(heads: Heads) -> None:
-    """Found by a review. Each head names the reason, and a command that works."""
-    cluster = Cluster(heads)
-    first, second = booted = heads.boot_all("lost1", "lost2")
-    cluster.start(booted)
-    cluster.settled()
-    first.run("cw-headctl", "heads", "maintenance", second.uid, "--for", "1h")
-    stop_with_etcd(second)
-    second.run("sh", "-c", f"rm -r {STATE}/current/etcd/*")
-    second.systemctl("start", UNIT)
-    reports(second, "has no data")
-
-    heads.shut_down(second)
-    evict = ("cw-headctl", "heads", "evict", "--down", "--force", "--yes")
-    wait_for(lambda: "is in maintenance" in first.run(*evict, check=False).stderr, "the reason of the refusal")
-    first.run("cw-headctl", "database", "recover", "--yes")
-    assert first.api("POST", "/images", {"name": "alone"}).status == 201
-    heads.shut_down(first)
-
-
-def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> None:
-    """Found by a review. A head starts from its copy of the records, which was up to ten seconds old."""
-    cluster = Cluster(heads)
-    first, second = booted = heads.boot_all("early1", "early2", state_size="600M")
-    cluster.start(booted)
-    wait_for(lambda: cluster.voters() == 2, "two voters", 60)
-    for switch in (heads.power_off, heads.power_on):
-        for head in booted:
-            switch(head)
-    recovers(cluster)
-
-    image = first.api("POST", "/images", {"name": "last"}).data
-    wait_for(lambda: image.encode() in first.path(f"{STATE}/current/records.db").read_bytes(), "the copy", 60)
-    heads.shut_down(second)
-    heads.power_off(first)
-    heads.power_on(first)
-    first.run("cw-headctl", "database", "recover", "--yes")
-    assert first.api("GET", f"/image/{image}").status == 200
-    heads.shut_down(first)
-
-
-def test_head_that_missed_a_join_starts_first(heads: Heads) -> None:
-    """Seen in a trial: the new head was not in that head's old list, and concluded that it was removed."""
-    cluster = Cluster(heads)
-    *majority, absent, new = booted = heads.boot_all("missed1", "missed2", "missed3", "missed4")
-    cluster.start([*majority, absent])
-    cluster.settled()
-    heads.power_off(absent)
-    wait_for(lambda: majority[0].api("GET", "/heads/down").data, "the head to be down", 60)
-    cluster.add([new])
-    for head in majority:
-        heads.power_off(head)
-    heads.power_on(absent)
-    everywhere([absent, new], lambda head: "X-Stale" in head.api("GET", "/heads").headers, "no quorum", 60)
-
-    assert "no quorum" in failing(new, "cw-headctl", "leave", "--yes").stderr
-
-    for head in majority:
-        heads.power_on(head)
-    recovers(cluster)
-    assert "removed from its cluster" not in new.journal()
-    heads.shut_down_all(booted)

@@ -1,4 +1,7 @@
-"""Clusters under what their users reported. The cases share three heads; each puts back what it changed."""
+"""A head keeps its identity and membership when its machine is copied, restored, reinstalled or upgraded.
+
+The cases share three heads behind NAT and a proxy. Each puts back what it changed, and the last ends the cluster.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.field.cluster.helpers import own_record
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import (
     ETCD,
@@ -90,11 +94,6 @@ def network_setting(head: Head) -> str:
     if head.name == "nat1":
         return "[heads]\nnetwork = 10.77.0.0/24\n"
     return f"[api]\nurl = https://{host_of(head)}:{PORT}\n"
-
-
-def own_record(head: Head) -> dict[str, object]:
-    record: dict[str, object] = head.api("GET", "/head/self").data[head.uid]
-    return record
 
 
 def has_caught_up(head: Head, revision: int) -> bool:
@@ -267,107 +266,3 @@ def test_all_heads_leave_at_once(cluster: Cluster) -> None:
     for head in cluster.heads:
         assert list(head.api("GET", "/heads").data) == [head.uid]
         assert "everywhere" in [image["name"] for image in head.api("GET", "/images").data.values()]
-
-
-def test_address_comes_after_boot(heads: Heads) -> None:
-    head = heads.boot("late")
-    head.run("ip", "addr", "flush", "dev", "eth0")
-    head.start_agent()
-    assert own_record(head)["url"] is None
-    head.run("ip", "addr", "add", f"{head.address}/24", "dev", "eth0")
-    wait_for(lambda: own_record(head)["url"] == f"https://{head.address}:52390", "the url", 10)
-    assert head.api("POST", "/images", {"name": "one"}).status == 201
-    heads.shut_down(head)
-
-
-@pytest.mark.parametrize("offset", ["-400d", "+3000d"])
-def test_wrong_clock(heads: Heads, offset: str) -> None:
-    """The certificate has expired while the head was off, or was made when the clock was years ahead."""
-    head = heads.boot("clock")
-    head.configure()
-    head.set_clock(offset)
-    head.set_clock("")
-    url = f"https://{head.address}:52390/head/peerurl"
-    asked = ["curl", "-sf", "--cacert", "/run/clusterware-head-agent/ca.pem", url]
-    wait_for(lambda: head.run(*asked, check=False).returncode == 0, "a certificate that is valid now", 30)
-    heads.shut_down(head)
-
-
-def test_only_ipv6(heads: Heads) -> None:
-    booted = heads.boot_all("six1", "six2")
-    for number, head in enumerate(booted, 1):
-        address = f"fd77::{number}"
-        head.run("sh", "-c", f"ip addr flush dev eth0; ip addr add {address}/64 dev eth0 nodad")
-        head.address = f"[{address}]"
-    cluster = Cluster(heads)
-    cluster.start(booted)
-    cluster.settled(seconds=60)
-    assert own_record(booted[1])["peer_url"] == "https://[fd77::2]:52392"
-    heads.shut_down_all(booted)
-
-
-def test_two_heads_join_each_other(heads: Heads) -> None:
-    booted = heads.boot_all("each1", "each2")
-    for head in booted:
-        head.start_agent()
-    commands = [head.run("cw-headctl", "token", "--join").stdout.strip() for head in booted]
-    with ThreadPoolExecutor(2) as pool:
-        work = zip(booted, reversed(commands), strict=True)
-        results = list(pool.map(lambda each: each[0].run("sh", "-c", each[1], check=False), work))
-    joined = [head for head, done in zip(booted, results, strict=True) if done.returncode == 0]
-    assert len(joined) < 2, "each is in the cluster of the other"
-    if not joined:
-        booted[1].run("sh", "-c", commands[0])
-    Cluster(heads, booted).settled(seconds=60)
-    heads.shut_down_all(booted)
-
-
-@pytest.fixture(scope="module")
-def named(heads: Heads) -> Iterator[Cluster]:
-    """Six heads that know each other by name."""
-    booted = heads.boot_all(*(f"named{number}" for number in range(1, 7)))
-    for head in booted:
-        head.start_agent(f"[api]\nurl = https://{head.name}:{PORT}\n[heads]\nevict_after = 1s\n")
-    cluster = Cluster(heads, [booted[0]])
-    for head in booted[1:]:
-        cluster.join(head)
-    cluster.settled(seconds=120)
-    yield cluster
-    heads.shut_down_all(booted)
-
-
-def test_six_heads_are_cut_into_three_and_three(named: Cluster) -> None:
-    """Five heads hold the database, so one half can write. That half can remove the other heads."""
-    members = wait_for_etcd(named.heads[0], "cluster/member/list")["members"]
-    voters = {one["name"] for one in members if "isLearner" not in one}
-    other = next(head for head in named.heads if head.uid not in voters)
-    lost = [other, *[head for head in named.heads if head.uid in voters][:2]]
-    rest = named.others(*lost)
-    named.run.network.partition([head.name for head in lost], [head.name for head in rest])
-    wait_for(lambda: len(rest[0].api("GET", "/heads/down").data) == 3, "three heads to be down", 60)
-
-    assert lost[0].api("DELETE", "/heads/down").status == 503
-    wait_for(lambda: rest[0].api("DELETE", "/heads/down").body.get("kept") == [], "the three to be removed", 60)
-
-    named.run.network.repair()
-    named.heads[:] = rest
-    named.settled(seconds=60)
-    everywhere(lost, says_removed, "to say that it was removed", 60)
-
-
-def test_all_heads_get_new_addresses_at_once(named: Cluster) -> None:
-    """They find each other by name."""
-    moved = {}
-    for head in named.heads:
-        network, _, number = head.address.rpartition(".")
-        moved[head.address] = f"{network}.{int(number) + 100}"
-    script = "".join(f"s/^{old}\\b/{new}/;" for old, new in moved.items())
-    for head in named.heads:
-        old, new = head.address, moved[head.address]
-        change = f"ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"
-        hosts = f"sed '{script}' /etc/hosts > /run/hosts; cat /run/hosts > /etc/hosts"
-        head.run("sh", "-c", f"{change}; {hosts}")
-        head.address = new
-    everywhere(named.heads, lambda head: head.address in str(own_record(head)["addresses"]), "its new address", 180)
-    named.settled(seconds=60)
-    assert named.heads[0].api("POST", "/images", {"name": "moved"}).status == 201

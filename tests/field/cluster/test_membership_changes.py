@@ -1,4 +1,4 @@
-"""Failures while the heads of a cluster change, replayed on booted heads. Each docstring names its report."""
+"""Joins, evictions and shutdowns that overlap, in a cluster of two heads."""
 
 from __future__ import annotations
 
@@ -8,7 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, Cluster, failing, says_removed
+from tests.support.heads.cluster import (
+    ETCD,
+    Cluster,
+    failing,
+    says_removed,
+)
 from tests.support.heads.head import UNIT, Done, wait_for
 from tests.support.heads.operations import copied_state, problems, recovers, replace_state, reports
 
@@ -117,3 +122,19 @@ def test_copy_of_a_member_joins(cluster: Cluster, heads: Heads) -> None:
     heads.shut_down(copy)
     assert founder.api("GET", "/heads").data[original.uid]["url"] == url
     recovers(cluster)
+
+
+def test_two_heads_join_each_other(heads: Heads) -> None:
+    booted = heads.boot_all("each1", "each2")
+    for head in booted:
+        head.start_agent()
+    commands = [head.run("cw-headctl", "token", "--join").stdout.strip() for head in booted]
+    with ThreadPoolExecutor(2) as pool:
+        work = zip(booted, reversed(commands), strict=True)
+        results = list(pool.map(lambda each: each[0].run("sh", "-c", each[1], check=False), work))
+    joined = [head for head, done in zip(booted, results, strict=True) if done.returncode == 0]
+    assert len(joined) < 2, "each is in the cluster of the other"
+    if not joined:
+        booted[1].run("sh", "-c", commands[0])
+    Cluster(heads, booted).settled(seconds=60)
+    heads.shut_down_all(booted)

@@ -230,3 +230,18 @@ def test_a_new_service_had_failed_for_its_requirement_before_it_was_listed(units
         units.head.run("kill", "-CONT", pid)
 
     units.wait("clusterware-api", "active")
+
+
+def test_a_restart_started_another_service_that_had_been_stopped(units: UnitFiles) -> None:
+    """systemd/systemd#39429: the restart of a failed service pulls in what it wants, whoever had stopped that."""
+    units.run("clusterware-a")
+    units.run("clusterware-b", unit="Wants=clusterware-a.service")
+    units.wait_seen_up("clusterware-a")  # The agent records a stop only of a service that it knows.
+    units.head.systemctl("stop", "clusterware-a")
+
+    units.head.systemctl("kill", "--signal=KILL", "clusterware-b")
+
+    units.wait_finding("clusterware-b", "clusterware-a", "an operator stopped")
+    assert units.state("clusterware-a") == "inactive"
+    units.head.systemctl("start", "clusterware-a")
+    wait_for(lambda: units.state("clusterware-b") == "active", "the failed service to be restarted then", 60)

@@ -1,14 +1,17 @@
-"""Public reports in which a command or a status said less than had happened, each tried on a booted head."""
+"""The result of a start, stop, restart or reload says what happened to the service."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
-from typing import Any
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 
-from tests.support.booted.unit_files import SLEEP, UNITS, UnitFiles
+from tests.field.services.helpers import services
+from tests.support.booted.unit_files import SLEEP, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
 
@@ -17,35 +20,29 @@ pytestmark = pytest.mark.release
 _SEND_HUP = "ExecReload=/bin/kill -HUP $MAINPID\n"
 _WATCH = ("--settle", "3")
 """Longer than the default, for a busy machine."""
+_ENDS_BADLY = """Type=notify
+NotifyAccess=all
+ExecStart=/bin/sh -c 'trap "exit 3" TERM; systemd-notify --ready; while :; do sleep 0.1; done'"""
 
 
 @pytest.fixture(scope="module")
 def head(heads: Heads) -> Iterator[Head]:
     """A head whose agent restarts nothing."""
-    one = heads.boot("outcomes")
+    one = heads.boot("actions")
     one.start_agent("[services]\nheal = no\n")
     yield one
     heads.shut_down(one)
 
 
-def services(units: UnitFiles, *words: str) -> tuple[int, dict[str, Any]]:
-    """The exit status of `cw-headctl services`, and its data about the first service."""
-    done = units.head.run("cw-headctl", "--json", "services", *words, check=False)
-    return done.returncode, json.loads(done.stdout)[0]
-
-
-def follow_advice(units: UnitFiles, name: str, *words: str) -> None:
-    """Wait for a finding with these words, and check that its command makes the service ready."""
-    command = units.wait_finding(name, *words)["command"]
-    assert services(units, "status", name)[0] == 3
-    units.head.run("sh", "-ec", command)
-    wait_for(lambda: services(units, "status", name)[0] == 0, f"{name} to be ready")
-
-
-def add_tftp(units: UnitFiles, name: str, service: str = SLEEP) -> None:
-    """A service and its socket, installed as those of tftp-server are."""
-    units.add(f"{name}.socket", "[Socket]\nListenDatagram=127.0.0.1:6969", install="[Install]\nWantedBy=sockets.target")
-    units.add(name, service, unit=f"Requires={name}.socket", install=f"[Install]\nAlso={name}.socket\n")
+@contextmanager
+def again_and_again(head: Head, command: str) -> Iterator[None]:
+    """Run a command in the head in a loop meanwhile."""
+    loop = subprocess.Popen(head.argv("sh", "-c", f"while :; do {command}; done"), stderr=subprocess.DEVNULL)
+    try:
+        yield
+    finally:
+        head.kill_entered()
+        loop.wait()
 
 
 @pytest.mark.parametrize(("status", "restart"), [(1, "no"), (0, "no"), (1, "always")])
@@ -59,13 +56,107 @@ def test_a_start_was_a_success_and_the_program_had_ended(units: UnitFiles, statu
     assert services(units, "start", name, *_WATCH)[0] in (1, 3)
 
 
-def test_a_reload_was_a_success_and_ended_the_daemon(units: UnitFiles) -> None:
-    """PixlOne/logiops#84: the unit sends SIGHUP, which the program does not handle."""
-    units.run("clusterware-b", SLEEP + _SEND_HUP)
+def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) -> None:
+    """It says so where systemd knows by then, as it does of a service that tells when it is ready."""
+    units.add("clusterware-x", "Type=notify\nExecStart=/bin/sh -c 'exit 4'")
 
-    status, result = services(units, "reload", "clusterware-b", *_WATCH)
+    entry = units.result("start", "clusterware-x")
 
-    assert (status in (1, 3), result["status"]) == (True, "down")
+    assert entry["result"] == "failed"
+    assert "status 4" in entry["detail"]
+
+
+def test_a_start_whose_condition_does_not_hold_was_done(units: UnitFiles) -> None:
+    """systemd calls the job done, and the service does not run."""
+    units.add("clusterware-x", unit="ConditionPathExists=/nowhere")
+    for word in ("start", "restart"):
+        entry = units.result(word, "clusterware-x")
+        assert entry["result"] == "skipped"
+        assert "ConditionPathExists=/nowhere" in entry["detail"]
+
+
+def test_a_daemon_reached_the_start_limit_because_its_group_was_missing(units: UnitFiles) -> None:
+    """warewulf/warewulf#34: systemd's last word is about the limit, and the cause is further up."""
+    units.add("clusterware-h", f"Group=missing\nRestart=always\n{SLEEP}")
+
+    assert services(units, "enable", "--now", "clusterware-h", *_WATCH)[0] in (1, 3)
+
+    units.wait("clusterware-h", "failed")
+    status = ("cw-headctl", "services", "status", "clusterware-h")
+    wait_for(lambda: "group" in units.head.run(*status, check=False).stdout.lower(), "the cause in the status")
+
+
+def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
+    """sonic-net/sonic-buildimage#7508: "Job canceled" says neither by what nor how the service is now."""
+    units.add("clusterware-x", f"ExecStartPre=/bin/sleep infinity\n{SLEEP}")
+    entry: list[dict[str, str]] = []
+    asking = threading.Thread(target=lambda: entry.append(units.result("start", "clusterware-x")))
+    asking.start()
+    units.wait("clusterware-x", "activating")
+
+    units.head.systemctl("stop", "clusterware-x")
+
+    asking.join()
+    assert entry[0]["result"] == "failed"
+    assert "another request replaced it" in entry[0]["detail"]
+
+
+def test_a_start_hung_during_a_daemon_reload(units: UnitFiles) -> None:
+    """systemd/systemd#5328: the end of a job is not signalled if it comes in a reload."""
+    units.add("clusterware-x")
+
+    with again_and_again(units.head, "systemctl daemon-reload; sleep 0.1"):
+        for _ in range(3):
+            assert units.result("start", "clusterware-x")["result"] == "done"
+            assert units.result("stop", "clusterware-x")["result"] == "done"
+
+
+def test_a_stop_that_ended_badly_was_a_success(units: UnitFiles) -> None:
+    """systemd/systemd#6478: `stop` succeeds, and nobody learns that the service lost its data on the way."""
+    units.run("clusterware-x", _ENDS_BADLY)
+
+    entry = units.result("stop", "clusterware-x")
+
+    assert entry["result"] == "done"
+    assert "exit status 3" in entry["detail"]
+
+
+def test_processes_still_ran_after_a_stop(units: UnitFiles) -> None:
+    """k3s-io/k3s#1590: with KillMode=process, a stop ends only the main process."""
+    units.run("clusterware-d", "KillMode=process\nExecStart=/bin/sh -c 'sleep 4242 & exec sleep infinity'")
+    wait_for(lambda: len(units.head.processes("clusterware-d.service")) == 2, "the second process")
+
+    detail = units.result("stop", "clusterware-d")["detail"]
+
+    assert "still run" in detail
+    units.head.run("sh", "-c", detail.partition("To end them: ")[2], check=False)
+    wait_for(lambda: not units.head.processes("clusterware-d.service"), "the advice to end it")
+
+
+@pytest.mark.parametrize(
+    ("suffix", "text"), [("socket", "[Socket]\nListenStream=/run/x.sock"), ("timer", "[Timer]\nOnBootSec=99d")]
+)
+def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text: str) -> None:
+    """Its socket or timer starts it again: `systemctl stop` names it, and so does the agent."""
+    units.add("clusterware-x", load=False)
+    units.add(f"clusterware-x.{suffix}", text, install="")
+    units.head.systemctl("start", f"clusterware-x.{suffix}")
+    units.head.systemctl("start", "clusterware-x")
+
+    entry = units.result("stop", "clusterware-x")
+
+    assert entry["result"] == "done"
+    assert f"clusterware-x.{suffix}" in entry["detail"]
+
+
+def test_the_check_of_the_configuration_failed_and_nothing_said_so(units: UnitFiles) -> None:
+    """systemd/systemd#11868: the command that fails is ExecStartPre=. The main process has nothing to tell."""
+    units.run(
+        "clusterware-g", f"ExecStartPre=-/bin/false\nExecStartPre=/bin/sh -c 'test ! -e /run/typo || exit 255'\n{SLEEP}"
+    )
+    units.head.write("/run/typo", "")
+
+    assert "exit status 255 of ExecStartPre=" in units.result("restart", "clusterware-g")["detail"]
 
 
 @pytest.mark.parametrize("action", ["reload", "restart", "start"])
@@ -83,173 +174,24 @@ def test_a_crash_was_hidden_because_systemd_restarted_the_daemon(units, action):
     assert (status, result.get("ended")) in ((3, [name]), (1, None))
 
 
-def test_a_service_was_reloading_for_ever(units: UnitFiles) -> None:
-    """systemd/systemd#37515: it announces a reload and never its end. systemd's time limit changes nothing."""
-    script = 'trap "systemd-notify RELOADING=1" HUP; systemd-notify --ready; while :; do sleep 0.1; done'
-    units.run(
-        "clusterware-c",
-        f"Type=notify\nNotifyAccess=all\nTimeoutStartSec=6\nExecStart=/bin/sh -c '{script}'\n{_SEND_HUP}",
-    )
+def test_a_reload_was_a_success_and_ended_the_daemon(units: UnitFiles) -> None:
+    """PixlOne/logiops#84: the unit sends SIGHUP, which the program does not handle."""
+    units.run("clusterware-b", SLEEP + _SEND_HUP)
 
-    units.head.systemctl("reload", "--no-block", "clusterware-c")
+    status, result = services(units, "reload", "clusterware-b", *_WATCH)
 
-    follow_advice(units, "clusterware-c", "reload has not ended")
+    assert (status in (1, 3), result["status"]) == (True, "down")
 
 
-def test_processes_still_ran_after_a_stop(units: UnitFiles) -> None:
-    """k3s-io/k3s#1590: with KillMode=process, a stop ends only the main process."""
-    units.run("clusterware-d", "KillMode=process\nExecStart=/bin/sh -c 'sleep 4242 & exec sleep infinity'")
-    wait_for(lambda: len(units.head.processes("clusterware-d.service")) == 2, "the second process")
+def test_a_failed_reload_ended_with_success(units: UnitFiles) -> None:
+    """The service runs on with the settings that it had."""
+    units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sh -c 'exit 7'")
 
-    detail = units.result("stop", "clusterware-d")["detail"]
+    entry = units.result("reload", "clusterware-x")
 
-    assert "still run" in detail
-    units.head.run("sh", "-c", detail.partition("To end them: ")[2], check=False)
-    wait_for(lambda: not units.head.processes("clusterware-d.service"), "the advice to end it")
-
-
-def test_a_frozen_service_was_well(units: UnitFiles) -> None:
-    """systemd/systemd#38517: a frozen unit does no work, and stays active. Only its FreezerState tells."""
-    units.run("clusterware-e")
-
-    units.head.systemctl("freeze", "clusterware-e")
-
-    assert services(units, "status", "clusterware-e")[1]["service"]["state"] == "unhealthy"
-    follow_advice(units, "clusterware-e", "frozen")
-    units.head.systemctl("freeze", "clusterware-e")
-    wait_for(lambda: units.finding("clusterware-e"), "the agent to look by itself: systemd sends no signal", 90, 0.5)
-    units.head.systemctl("thaw", "clusterware-e")
-    assert units.finding("clusterware-e") is None
-
-
-def test_enabling_tftp_changed_nothing(units: UnitFiles) -> None:
-    """ansible/ansible#46744: its unit file stays `indirect`. What changes is its socket."""
-    add_tftp(units, "clusterware-f")
-
-    for action in ("enable", "disable"):
-        assert [services(units, action, "clusterware-f")[1]["changed"] for _ in range(2)] == [True, False]
-        assert units.head.systemctl("is-enabled", "clusterware-f.socket", check=False) == f"{action}d"
-
-
-def test_the_check_of_the_configuration_failed_and_nothing_said_so(units: UnitFiles) -> None:
-    """systemd/systemd#11868: the command that fails is ExecStartPre=. The main process has nothing to tell."""
-    units.run(
-        "clusterware-g", f"ExecStartPre=-/bin/false\nExecStartPre=/bin/sh -c 'test ! -e /run/typo || exit 255'\n{SLEEP}"
-    )
-    units.head.write("/run/typo", "")
-
-    assert "exit status 255 of ExecStartPre=" in units.result("restart", "clusterware-g")["detail"]
-
-
-def test_a_daemon_reached_the_start_limit_because_its_group_was_missing(units: UnitFiles) -> None:
-    """warewulf/warewulf#34: systemd's last word is about the limit, and the cause is further up."""
-    units.add("clusterware-h", f"Group=missing\nRestart=always\n{SLEEP}")
-
-    assert services(units, "enable", "--now", "clusterware-h", *_WATCH)[0] in (1, 3)
-
-    units.wait("clusterware-h", "failed")
-    status = ("cw-headctl", "services", "status", "clusterware-h")
-    wait_for(lambda: "group" in units.head.run(*status, check=False).stdout.lower(), "the cause in the status")
-
-
-def test_tftp_was_dead_a_while_after_its_start(units: UnitFiles) -> None:
-    """warewulf/warewulf#684: it ends when it has no work, and its socket starts it again. That is no fault."""
-    add_tftp(units, "clusterware-i", "ExecStart=/bin/sleep 0.3")
-
-    assert services(units, "enable", "--now", "clusterware-i")[0] == 0
-
-    units.wait("clusterware-i", "inactive")
-    status, details = services(units, "status", "clusterware-i")
-    assert (status, details["service"]["state"], units.finding("clusterware-i")) == (3, "idle", None)
-
-
-def test_a_restart_reached_other_services(units: UnitFiles) -> None:
-    """systemd/systemd#5470: PartOf= passes a restart on to those that run. The result names them."""
-    units.run("clusterware-j")
-    units.add("clusterware-k", unit="PartOf=clusterware-j.service")
-    units.run("clusterware-l", unit="PartOf=clusterware-j.service\nAfter=clusterware-k.service")
-
-    assert units.result("restart", "clusterware-j")["detail"] == "this restarts clusterware-l too, which depends on it"
-    assert units.state("clusterware-k") == "inactive"
-
-
-_FAILS_IF_BAD = "Type=forking\nExecStart=/bin/sh -c 'sleep 0.3; test ! -e /run/bad || exit 1; sleep infinity &'\n"
-_UMBRELLA = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecReload=/bin/true"
-
-
-@pytest.fixture
-def spoil(units: UnitFiles) -> Iterator[Callable[[], object]]:
-    """A function after which the services that test for /run/bad fail."""
-    yield lambda: units.head.write("/run/bad", "")
-    units.head.run("rm", "-f", "/run/bad")
-
-
-def test_the_daemon_behind_an_empty_unit_had_failed(units: UnitFiles, spoil: Callable[[], object]) -> None:
-    """systemd/systemd#4909. The daemon is two steps away, starts last, and is no service of the head."""
-    units.add("daemon-m", _FAILS_IF_BAD, "PartOf=middle-m.service\nAfter=clusterware-m.service")
-    units.add("middle-m", _UMBRELLA, "PartOf=clusterware-m.service\nWants=daemon-m.service")
-    units.run("clusterware-m", _UMBRELLA, "Wants=middle-m.service")
-    units.wait("daemon-m", "active")
-    assert units.result("restart", "clusterware-m")["result"] == "done"
-    spoil()
-
-    restarted = units.result("restart", "clusterware-m")
-    assert units.result("stop", "clusterware-m")["result"] == "done"
-    started = units.result("start", "clusterware-m")
-
-    for result in (restarted, started):
-        assert (result["result"], "daemon-m has failed" in result["detail"]) == ("failed", True), result
-
-
-def test_a_part_ended_soon_after_the_restart(units: UnitFiles, spoil: Callable[[], object]) -> None:
-    units.run("clusterware-n", _UMBRELLA)
-    program = "ExecStart=/bin/sh -c 'test -e /run/bad || exec sleep infinity; sleep 0.5; exit 1'"
-    units.run("clusterware-o", program, "PartOf=clusterware-n.service")
-    units.wait_seen_up("clusterware-o")
-    command = units.head.path(f"/proc/{units.pid('clusterware-o')}/comm")
-    wait_for(lambda: command.read_text() == "sleep\n", "its first run to have passed the test")
-    spoil()
-
-    done = units.head.run("cw-headctl", "services", "restart", "clusterware-n", *_WATCH, check=False)
-
-    assert (done.returncode in (1, 3), "clusterware-o" in done.stdout.splitlines()[-1]) == (True, True), done.stdout
-
-
-def test_a_reload_that_was_passed_on_had_failed(units: UnitFiles) -> None:
-    units.run("clusterware-p", _UMBRELLA)
-    reload = "ExecReload=/bin/sh -c 'sleep 0.3; exit 1'"
-    units.run("clusterware-q", SLEEP + reload, "ReloadPropagatedFrom=clusterware-p.service")
-
-    result = units.result("reload", "clusterware-p")
-
-    assert (result["result"], "clusterware-q could not reload" in result["detail"]) == ("failed", True)
-
-
-def test_a_part_still_ran_after_a_stop(units: UnitFiles) -> None:
-    units.run("clusterware-r", _UMBRELLA)
-    units.run("clusterware-s", SLEEP + "ExecStop=/bin/sleep 1", "PartOf=clusterware-r.service")
-
-    assert (units.result("stop", "clusterware-r")["result"], units.state("clusterware-s")) == ("done", "inactive")
-
-
-def test_a_wanted_service_that_fails_is_named(units: UnitFiles) -> None:
-    units.add("clusterware-t", "Type=oneshot\nExecStart=/bin/false")
-    units.add("clusterware-u", unit="Wants=clusterware-t.service\nAfter=clusterware-t.service")
-
-    result = units.result("start", "clusterware-u")
-
-    assert (result["result"], result["detail"]) == ("done", "clusterware-t, which it does not require, has failed")
-
-
-def test_an_instance_had_lost_its_template(units: UnitFiles) -> None:
-    """systemd/systemd#4995."""
-    units.add("clusterware-v@")
-    units.head.systemctl("enable", "--now", name := "clusterware-v@site")
-    units.head.run("sh", "-ec", f"rm {UNITS}/clusterware-v@.service; systemctl daemon-reload")
-
-    assert services(units, "disable", "--now", name)[0] == 0
-    assert units.state(name) == "inactive"
-    assert not units.head.path(f"{UNITS}/multi-user.target.wants/{name}.service").is_symlink()
+    assert entry["result"] == "failed"
+    assert "status 7" in entry["detail"]
+    assert "success" not in entry["detail"]
 
 
 def test_the_audit_line_has_the_outcome_of_the_actions(units):

@@ -1,12 +1,14 @@
-"""States that only a real systemd shows. In each case all views agree, and the advised command helps."""
+"""The states and findings of services under a real systemd. All views agree, and the advised command helps."""
 
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
 
 import pytest
 
+from tests.field.services.helpers import add_tftp, services
 from tests.support.booted.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
@@ -32,6 +34,9 @@ _SCRIPT = """#!/bin/sh
 ### END INIT INFO
 [ "$1" != start ] || {start}
 """
+_SEND_HUP = "ExecReload=/bin/kill -HUP $MAINPID\n"
+LOOP = "Restart=always\nRestartSec=100ms\n"
+NO_LIMIT = "StartLimitIntervalSec=0"
 
 
 @pytest.fixture(scope="module")
@@ -71,11 +76,28 @@ def follow(units: UnitFiles, advised: dict) -> None:
     units.head.run("sh", "-ec", advised["command"])
 
 
+def follow_advice(units: UnitFiles, name: str, *words: str) -> None:
+    """Wait for a finding with these words, and check that its command makes the service ready."""
+    command = units.wait_finding(name, *words)["command"]
+    assert services(units, "status", name)[0] == 3
+    units.head.run("sh", "-ec", command)
+    wait_for(lambda: services(units, "status", name)[0] == 0, f"{name} to be ready")
+
+
 def test_the_unused_etcd_of_a_single_head_is_not_counted(units: UnitFiles) -> None:
     line = json.loads(ctl(units, "--json", "status").stdout)["services"]
     assert (line["ready"], line["expected"], line["up"], line["all"]) == (1, 1, 1, 2)
     assert "1 of 1 up" in ctl(units, "status").stdout
     assert "1 of 1 up" in ctl(units, "--all-heads", "status").stdout
+
+
+def test_a_one_shot_that_had_done_its_work_was_an_alert(units: UnitFiles) -> None:
+    """It is enabled and inactive, and everything is as it should be."""
+    units.run("clusterware-once", "Type=oneshot\nExecStart=/bin/true")
+    units.wait("clusterware-once", "inactive")
+
+    assert units.finding("clusterware-once") is None
+    assert units.head.run("cw-headctl", "services", check=False).returncode == 0
 
 
 def test_a_service_that_fails_its_health_check_is_unhealthy(units: UnitFiles) -> None:
@@ -264,3 +286,169 @@ def test_an_action_that_runs_no_program_does_not_point_to_the_journal(units: Uni
     for verb in ("enable", "reload"):
         done = ctl(units, "services", verb, "clusterware-plain")
         assert (done.returncode, "services logs" in done.stdout) == (1, False), done.stdout
+
+
+def test_a_service_was_reloading_for_ever(units: UnitFiles) -> None:
+    """systemd/systemd#37515: it announces a reload and never its end. systemd's time limit changes nothing."""
+    script = 'trap "systemd-notify RELOADING=1" HUP; systemd-notify --ready; while :; do sleep 0.1; done'
+    units.run(
+        "clusterware-c",
+        f"Type=notify\nNotifyAccess=all\nTimeoutStartSec=6\nExecStart=/bin/sh -c '{script}'\n{_SEND_HUP}",
+    )
+
+    units.head.systemctl("reload", "--no-block", "clusterware-c")
+
+    follow_advice(units, "clusterware-c", "reload has not ended")
+
+
+def test_a_frozen_service_was_well(units: UnitFiles) -> None:
+    """systemd/systemd#38517: a frozen unit does no work, and stays active. Only its FreezerState tells."""
+    units.run("clusterware-e")
+
+    units.head.systemctl("freeze", "clusterware-e")
+
+    assert services(units, "status", "clusterware-e")[1]["service"]["state"] == "unhealthy"
+    follow_advice(units, "clusterware-e", "frozen")
+    units.head.systemctl("freeze", "clusterware-e")
+    wait_for(lambda: units.finding("clusterware-e"), "the agent to look by itself: systemd sends no signal", 90, 0.5)
+    units.head.systemctl("thaw", "clusterware-e")
+    assert units.finding("clusterware-e") is None
+
+
+def test_tftp_was_dead_a_while_after_its_start(units: UnitFiles) -> None:
+    """warewulf/warewulf#684: it ends when it has no work, and its socket starts it again. That is no fault."""
+    add_tftp(units, "clusterware-i", "ExecStart=/bin/sleep 0.3")
+
+    assert services(units, "enable", "--now", "clusterware-i")[0] == 0
+
+    units.wait("clusterware-i", "inactive")
+    status, details = services(units, "status", "clusterware-i")
+    assert (status, details["service"]["state"], units.finding("clusterware-i")) == (3, "idle", None)
+
+
+def test_services_counted_as_down_while_systemd_reexecuted(units: UnitFiles) -> None:
+    """ClusterLabs/pacemaker#3880: a missing reply was an error, and healthy services were restarted."""
+    units.run("clusterware-x")
+    pid = units.head.show("clusterware-x", "MainPID")
+    units.wait_seen_up("clusterware-x")
+
+    script = "for _ in 1 2 3; do systemctl daemon-reexec; systemctl is-system-running; done"
+    with subprocess.Popen(units.head.argv("sh", "-c", script), stdout=subprocess.DEVNULL) as process:
+        while process.poll() is None:
+            answer = units.head.api("GET", "/head/services")
+            if answer.body.get("code") != "systemd-away":  # A busy machine may need longer than the agent waits.
+                assert [row["status"] for row in answer.data if row["name"] == "clusterware-x"] == ["up"]
+
+    wait_for(lambda: units.head.api("GET", "/head/services").status == 200, "the agent to have read its units")
+    wait_for(lambda: units.state("clusterware-x") == "active", "systemd to answer again")
+    assert units.head.show("clusterware-x", "MainPID") == pid
+
+
+def test_a_reload_counted_as_a_failure(units: UnitFiles) -> None:
+    """ClusterLabs/pacemaker#1191: a service that reloads its configuration is up."""
+    units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sleep infinity")
+    units.head.systemctl("reload", "--no-block", "clusterware-x")
+    wait_for(lambda: (units.row("clusterware-x") or {}).get("active_state") == "reloading", "it to reload")
+
+    assert (units.row("clusterware-x") or {})["status"] == "up"
+    assert units.finding("clusterware-x") is None
+
+
+def test_a_service_that_ended_with_success_was_missed_by_nobody(units: UnitFiles) -> None:
+    """kirodotdev/KiroCrew#7986: exit status 0 is no failure for systemd; an enabled service is down all the same."""
+    units.run("clusterware-x", "ExecStart=/bin/sleep 0.5")
+    units.wait("clusterware-x", "inactive")
+
+    units.wait_finding("clusterware-x", "enabled and down")
+
+
+def test_maintenance_raised_an_alert(units: UnitFiles) -> None:
+    """SUSE/ha-sap-terraform-deployments#791: a service that is stopped for maintenance pages somebody."""
+    units.run("clusterware-x")
+    units.wait_seen_up("clusterware-x")
+    units.head.run("cw-headctl", "services", "pause", "clusterware-x", "--for", "2h")
+    units.head.systemctl("stop", "clusterware-x")
+
+    def should_run() -> str:
+        curl = ("curl", "-s", "--unix-socket", "/run/clusterware-head-agent.sock", "http://head/metrics")
+        metric = 'clusterware_head_unit_should_run{unit="clusterware-x"} '
+        lines = units.head.run(*curl).stdout.splitlines()
+        return next(line.removeprefix(metric) for line in lines if line.startswith(metric))
+
+    assert float(should_run()) == 0
+    units.head.run("cw-headctl", "services", "resume", "clusterware-x")
+    assert float(should_run()) == 1
+
+
+def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units: UnitFiles) -> None:
+    """systemd/systemd#35642: it is enabled, down, and its journal is empty: the status says where to look."""
+    units.add("clusterware-x", unit="After=clusterware-y.service")
+    units.add("clusterware-y", unit="After=clusterware-x.service")
+    units.head.systemctl("enable", "clusterware-x", "clusterware-y")
+
+    heads.power_off(units.head)
+    heads.power_on(units.head)
+
+    skipped = next(name for name in ("clusterware-x", "clusterware-y") if units.state(name) == "inactive")
+    wait_for(lambda: units.head.api("GET", "/head/services").status == 200, "the agent")
+    units.wait_finding(skipped, "enabled and down")
+    entry = units.head.run("cw-headctl", "services", "status", skipped, check=False).stdout
+    assert "systemd has not tried to start it since boot" in entry
+
+
+def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:
+    """Old versions of journalctl count --lines from --since."""
+    head = units.head
+    units.run("clusterware-count", "ExecStart=/bin/sh -c 'seq 5; exec sleep infinity'")
+    # The line of systemd can come before or after those of the program.
+    wait_for(lambda: "Started" in head.journal("clusterware-count"), "the line of systemd")
+    wait_for(lambda: "5" in head.journal("clusterware-count").splitlines(), "its last line")
+
+    def read(*words: str) -> list[str]:
+        output = head.run("cw-headctl", *words, "--json").stdout
+        return [json.loads(line)["MESSAGE"] for line in output.splitlines()]
+
+    service = ("services", "logs", "clusterware-count")
+    for words in (service, ("--head", head.uid, *service)):
+        assert read(*words, "-n", "2", "--since", "1h") == read(*words, "-n", "2")
+        assert read(*words, "-n", "99", "--since", "1h") == read(*words)
+        assert read(*words, "-n", "2", "--since", "+1h") == []
+    assert read("logs", "-n", "1", "--since", "1h") != read("logs", "--since", "1h")[:1]
+
+
+def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
+    r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
+    name = r"clusterware-a\x2db"
+    units.add(name, "ExecStart=/bin/sh -c 'echo error: no peer; sleep 0.3; exit 1'", load=False)
+    units.head.systemctl("enable", name)
+    units.head.systemctl("start", name, check=False)
+    wait_for(lambda: units.state(name) == "failed", "it to fail")
+
+    entry = units.wait_finding(name, "services logs")
+    assert f"'{name}" in entry["todo"]
+    assert name in entry["todo"].replace(f"'{name}", "") or entry["todo"].count(name) == entry["todo"].count(f"'{name}")
+
+
+def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
+    """At boot a start can be queued for minutes, behind a network or a disk."""
+    units.add("clusterware-slow", "Type=oneshot\nExecStart=/bin/sleep infinity\nTimeoutStartSec=infinity", install="")
+    units.add("clusterware-x", unit="After=clusterware-slow.service", load=False)
+    units.head.systemctl("enable", "clusterware-x")
+    units.head.systemctl("start", "--no-block", "clusterware-slow", "clusterware-x")
+
+    entry = units.wait_finding("clusterware-x", "starting")
+    assert "down" not in entry["detail"]
+
+
+@pytest.mark.parametrize(
+    "service", [f"ExecStart=/bin/false\n{LOOP}", f"Type=notify\nTimeoutStartSec=300ms\n{SLEEP}{LOOP}"]
+)
+def test_everything_was_well_while_a_service_was_restarted_for_ever(units: UnitFiles, service: str) -> None:
+    """systemd never gives up on it, so it is never failed: the number of restarts tells."""
+    units.add("clusterware-x", service, NO_LIMIT, load=False)
+    units.head.systemctl("enable", "clusterware-x")
+    units.head.systemctl("start", "--no-block", "clusterware-x")
+    wait_for(lambda: int(units.head.show("clusterware-x", "NRestarts")) >= 3, "three restarts")
+
+    units.wait_finding("clusterware-x", "restarted it", "times")
+    assert all(units.finding("clusterware-x") for _ in range(30))

@@ -1,4 +1,4 @@
-"""The result of an action says what is true afterwards."""
+"""Unit files: enabling and disabling, aliases, masks, templates, and changes on disk."""
 
 from __future__ import annotations
 
@@ -6,37 +6,21 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.field.services.helpers import add_tftp, services
 from tests.support.booted.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
-LOOP = "Restart=always\nRestartSec=100ms\n"
-NO_LIMIT = "StartLimitIntervalSec=0"
-
 
 @pytest.fixture(scope="module")
 def head(heads: Heads) -> Iterator[Head]:
     """A head with a running agent."""
-    one = heads.boot("results")
+    one = heads.boot("unitfiles")
     one.start_agent()
     yield one
     heads.shut_down(one)
-
-
-@pytest.mark.parametrize(
-    "service", [f"ExecStart=/bin/false\n{LOOP}", f"Type=notify\nTimeoutStartSec=300ms\n{SLEEP}{LOOP}"]
-)
-def test_everything_was_well_while_a_service_was_restarted_for_ever(units: UnitFiles, service: str) -> None:
-    """systemd never gives up on it, so it is never failed: the number of restarts tells."""
-    units.add("clusterware-x", service, NO_LIMIT, load=False)
-    units.head.systemctl("enable", "clusterware-x")
-    units.head.systemctl("start", "--no-block", "clusterware-x")
-    wait_for(lambda: int(units.head.show("clusterware-x", "NRestarts")) >= 3, "three restarts")
-
-    units.wait_finding("clusterware-x", "restarted it", "times")
-    assert all(units.finding("clusterware-x") for _ in range(30))
 
 
 def test_a_new_service_was_no_service_for_a_moment(units: UnitFiles) -> None:
@@ -45,6 +29,27 @@ def test_a_new_service_was_no_service_for_a_moment(units: UnitFiles) -> None:
         name = units.add(f"clusterware-new{number}")
         assert units.result("start", name)["result"] == "done"
         assert units.state(name) == "active"
+
+
+def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> None:
+    """A drop-in counts only after a daemon-reload."""
+    units.run("clusterware-x")
+    units.head.write(f"{UNITS}/clusterware-x.service.d/a.conf", "[Service]\nEnvironment=A=1\n")
+
+    entry = units.result("restart", "clusterware-x")
+
+    assert "changed on disk" in entry["detail"]
+    assert "systemctl daemon-reload" in entry["detail"]
+    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
+    assert units.result("restart", "clusterware-x")["detail"] is None
+
+
+def test_every_service_needed_a_daemon_reload(units: UnitFiles) -> None:
+    """systemd/systemd#32959: after a failed `disable` of a unit that does not exist."""
+    units.run("clusterware-x")
+    units.head.systemctl("disable", "clusterware-nowhere", check=False)
+
+    assert units.result("restart", "clusterware-x")["detail"] is None
 
 
 def test_an_instance_that_was_stopped_could_not_be_started(units: UnitFiles) -> None:
@@ -61,13 +66,34 @@ def test_an_instance_that_was_stopped_could_not_be_started(units: UnitFiles) -> 
     assert units.act("start", "clusterware-worker@").status == 422
 
 
-def test_a_one_shot_that_had_done_its_work_was_an_alert(units: UnitFiles) -> None:
-    """It is enabled and inactive, and everything is as it should be."""
-    units.run("clusterware-once", "Type=oneshot\nExecStart=/bin/true")
-    units.wait("clusterware-once", "inactive")
+def test_an_instance_had_lost_its_template(units: UnitFiles) -> None:
+    """systemd/systemd#4995."""
+    units.add("clusterware-v@")
+    units.head.systemctl("enable", "--now", name := "clusterware-v@site")
+    units.head.run("sh", "-ec", f"rm {UNITS}/clusterware-v@.service; systemctl daemon-reload")
 
-    assert units.finding("clusterware-once") is None
-    assert units.head.run("cw-headctl", "services", check=False).returncode == 0
+    assert services(units, "disable", "--now", name)[0] == 0
+    assert units.state(name) == "inactive"
+    assert not units.head.path(f"{UNITS}/multi-user.target.wants/{name}.service").is_symlink()
+
+
+def test_a_service_could_not_be_enabled_by_its_alias(units: UnitFiles) -> None:
+    """systemd/systemd#7874: "Refusing to operate on alias name", although `start` takes it."""
+    units.add("clusterware-maria", install="[Install]\nWantedBy=multi-user.target\nAlias=clusterware-my.service\n")
+    units.head.systemctl("enable", "clusterware-maria")
+
+    for word in ("disable", "enable", "start", "stop"):
+        assert units.result(word, "clusterware-maria" if word == "enable" else "clusterware-my")["result"] == "done"
+    assert units.result("enable", "clusterware-my")["result"] == "done"
+
+
+def test_enabling_tftp_changed_nothing(units: UnitFiles) -> None:
+    """ansible/ansible#46744: its unit file stays `indirect`. What changes is its socket."""
+    add_tftp(units, "clusterware-f")
+
+    for action in ("enable", "disable"):
+        assert [services(units, action, "clusterware-f")[1]["changed"] for _ in range(2)] == [True, False]
+        assert units.head.systemctl("is-enabled", "clusterware-f.socket", check=False) == f"{action}d"
 
 
 def test_disable_removed_a_service_that_was_linked_from_elsewhere(units: UnitFiles) -> None:
@@ -84,46 +110,6 @@ def test_disable_removed_a_service_that_was_linked_from_elsewhere(units: UnitFil
     units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
     assert units.head.systemctl("is-enabled", "clusterware-linked", check=False) == "linked"
     assert units.result("enable", "clusterware-linked")["result"] == "done"
-
-
-def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> None:
-    """A drop-in counts only after a daemon-reload."""
-    units.run("clusterware-x")
-    units.head.write(f"{UNITS}/clusterware-x.service.d/a.conf", "[Service]\nEnvironment=A=1\n")
-
-    entry = units.result("restart", "clusterware-x")
-
-    assert "changed on disk" in entry["detail"]
-    assert "systemctl daemon-reload" in entry["detail"]
-    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
-    assert units.result("restart", "clusterware-x")["detail"] is None
-
-
-@pytest.mark.parametrize(
-    ("suffix", "text"), [("socket", "[Socket]\nListenStream=/run/x.sock"), ("timer", "[Timer]\nOnBootSec=99d")]
-)
-def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text: str) -> None:
-    """Its socket or timer starts it again: `systemctl stop` names it, and so does the agent."""
-    units.add("clusterware-x", load=False)
-    units.add(f"clusterware-x.{suffix}", text, install="")
-    units.head.systemctl("start", f"clusterware-x.{suffix}")
-    units.head.systemctl("start", "clusterware-x")
-
-    entry = units.result("stop", "clusterware-x")
-
-    assert entry["result"] == "done"
-    assert f"clusterware-x.{suffix}" in entry["detail"]
-
-
-def test_a_failed_reload_ended_with_success(units: UnitFiles) -> None:
-    """The service runs on with the settings that it had."""
-    units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sh -c 'exit 7'")
-
-    entry = units.result("reload", "clusterware-x")
-
-    assert entry["result"] == "failed"
-    assert "status 7" in entry["detail"]
-    assert "success" not in entry["detail"]
 
 
 def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
@@ -221,60 +207,6 @@ def test_a_disabled_service_still_started_at_boot(units: UnitFiles) -> None:
 
     assert (entry["result"], entry["changed"]) == ("done", True)
     assert "multi-user.target still starts it" in entry["detail"]
-
-
-def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
-    r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
-    name = r"clusterware-a\x2db"
-    units.add(name, "ExecStart=/bin/sh -c 'echo error: no peer; sleep 0.3; exit 1'", load=False)
-    units.head.systemctl("enable", name)
-    units.head.systemctl("start", name, check=False)
-    wait_for(lambda: units.state(name) == "failed", "it to fail")
-
-    entry = units.wait_finding(name, "services logs")
-    assert f"'{name}" in entry["todo"]
-    assert name in entry["todo"].replace(f"'{name}", "") or entry["todo"].count(name) == entry["todo"].count(f"'{name}")
-
-
-def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
-    """At boot a start can be queued for minutes, behind a network or a disk."""
-    units.add("clusterware-slow", "Type=oneshot\nExecStart=/bin/sleep infinity\nTimeoutStartSec=infinity", install="")
-    units.add("clusterware-x", unit="After=clusterware-slow.service", load=False)
-    units.head.systemctl("enable", "clusterware-x")
-    units.head.systemctl("start", "--no-block", "clusterware-slow", "clusterware-x")
-
-    entry = units.wait_finding("clusterware-x", "starting")
-    assert "down" not in entry["detail"]
-
-
-def test_a_start_whose_condition_does_not_hold_was_done(units: UnitFiles) -> None:
-    """systemd calls the job done, and the service does not run."""
-    units.add("clusterware-x", unit="ConditionPathExists=/nowhere")
-    for word in ("start", "restart"):
-        entry = units.result(word, "clusterware-x")
-        assert entry["result"] == "skipped"
-        assert "ConditionPathExists=/nowhere" in entry["detail"]
-
-
-def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) -> None:
-    """It says so where systemd knows by then, as it does of a service that tells when it is ready."""
-    units.add("clusterware-x", "Type=notify\nExecStart=/bin/sh -c 'exit 4'")
-
-    entry = units.result("start", "clusterware-x")
-
-    assert entry["result"] == "failed"
-    assert "status 4" in entry["detail"]
-
-
-def test_a_start_was_told_as_failed_without_the_service_that_it_needs(units: UnitFiles) -> None:
-    """The reason is in the other service's journal, so the answer names it."""
-    units.add("clusterware-db", "Type=oneshot\nExecStart=/bin/false", load=False)
-    units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
-
-    entry = units.result("start", "clusterware-api")
-
-    assert entry["result"] == "failed"
-    assert "clusterware-db" in entry["detail"]
 
 
 def test_the_agent_runs_all_the_while(head: Head) -> None:
