@@ -14,7 +14,7 @@ from tests.support.heads.head import wait_for
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 
-def test_address_comes_after_boot(heads: Heads) -> None:
+def test_a_head_gets_its_url_when_its_address_comes_after_boot(heads: Heads) -> None:
     head = heads.boot("late")
     head.run("ip", "addr", "flush", "dev", "eth0")
     head.start_agent()
@@ -25,7 +25,7 @@ def test_address_comes_after_boot(heads: Heads) -> None:
     heads.shut_down(head)
 
 
-def test_only_ipv6(heads: Heads) -> None:
+def test_heads_with_only_ipv6_form_a_cluster(heads: Heads) -> None:
     booted = heads.boot_all("six1", "six2")
     for number, head in enumerate(booted, 1):
         address = f"fd77::{number}"
@@ -39,7 +39,7 @@ def test_only_ipv6(heads: Heads) -> None:
 
 
 @pytest.mark.parametrize("offset", ["-400d", "+3000d"])
-def test_wrong_clock(heads: Heads, offset: str) -> None:
+def test_the_certificate_is_valid_after_the_clock_is_corrected(heads: Heads, offset: str) -> None:
     """The certificate has expired while the head was off, or was made when the clock was years ahead."""
     head = heads.boot("clock")
     head.configure()

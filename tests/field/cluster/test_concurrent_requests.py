@@ -77,13 +77,13 @@ async def power_off(head):
     await head.etcd.end(signal.SIGKILL)
 
 
-async def test_maintenance_of_a_single_head(tmp_path):
+async def test_concurrent_maintenance_requests_to_a_single_head_do_not_interfere(tmp_path):
     async with LocalHead(tmp_path).running() as head:
         await check_maintenance(head)
 
 
 @pytest.mark.release
-async def test_migration_maintenance_join_and_leave(tmp_path):
+async def test_a_migration_a_join_and_a_leave_are_each_carried_out_once(tmp_path):
     async with cluster_heads(tmp_path, 2) as (first, second):
         await change_membership(first, "/database/migrate")
         await wait_for(lambda: first.records.has_quorum, seconds=LONG)
@@ -97,7 +97,7 @@ async def test_migration_maintenance_join_and_leave(tmp_path):
 
 
 @pytest.mark.release
-async def test_eviction_and_recovery(tmp_path):
+async def test_an_eviction_and_a_recovery_are_each_carried_out_once(tmp_path):
     async with cluster_heads(tmp_path, 3) as (first, second, third):
         await form_cluster(first, second, third)
         first.set("heads", evict_after=0.0)

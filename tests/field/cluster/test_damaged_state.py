@@ -1,4 +1,4 @@
-"""Public reports about operators' actions and disks in clusters, replayed on three booted heads."""
+"""A cluster of three heads survives a state directory that is copied, damaged, restored or on a failing disk."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def cluster(heads: Heads) -> Iterator[Cluster]:
     heads.shut_down_all(booted)
 
 
-def test_machine_was_copied_before_it_joined(cluster: Cluster) -> None:
+def test_a_copied_ssh_host_key_is_a_finding_until_it_is_replaced(cluster: Cluster) -> None:
     """hashicorp/consul#8720: machines from one image have the same identity. Here that includes the SSH host key."""
     first, copy, _ = cluster.heads
     assert f"{copy.uid}: it has the same SSH host key" in doctor(first)
@@ -72,7 +72,7 @@ def test_machine_was_copied_before_it_joined(cluster: Cluster) -> None:
     recovers(cluster)
 
 
-def test_key_file_is_empty_after_a_power_failure(cluster: Cluster) -> None:
+def test_an_empty_key_file_is_named_and_no_recovery_is_advised(cluster: Cluster) -> None:
     """The agent crashed again and again, and suggested a recovery, which would have split the cluster."""
     head = cluster.heads[1]
     stop_with_etcd(head)
@@ -85,7 +85,7 @@ def test_key_file_is_empty_after_a_power_failure(cluster: Cluster) -> None:
     assert "Traceback" not in head.journal()
 
 
-def test_generated_files_are_damaged(cluster: Cluster) -> None:
+def test_damaged_generated_files_are_written_again(cluster: Cluster) -> None:
     """The agent writes them again. It crashed at the settings of etcd, and etcd did not start without its CA."""
     head = cluster.heads[1]
     stop_with_etcd(head)
@@ -96,7 +96,7 @@ def test_generated_files_are_damaged(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("files", ["ca.key head.pem", "ca.pem etcd.data/"])
-def test_state_was_restored_as_root(cluster: Cluster, files: str) -> None:
+def test_the_advice_repairs_a_state_that_was_restored_as_root(cluster: Cluster, files: str) -> None:
     """rancher/rke2#6466. The agent crashed. Now one command repairs all files."""
     head = cluster.heads[1]
     stop_with_etcd(head)
@@ -105,7 +105,7 @@ def test_state_was_restored_as_root(cluster: Cluster, files: str) -> None:
     recovers(cluster)
 
 
-def test_etcd_package_is_removed(cluster: Cluster) -> None:
+def test_doctor_reports_a_removed_etcd_package(cluster: Cluster) -> None:
     """The member continues to run, so nothing fails before the next restart."""
     head = cluster.heads[0]
     head.run("mv", "/usr/bin/etcd", "/usr/bin/etcd.removed")
@@ -115,7 +115,7 @@ def test_etcd_package_is_removed(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(("first", "second"), [(1, 10), (60, 1)])
-def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(
+def test_a_head_saves_its_records_when_the_others_were_restored_from_snapshots(
     cluster: Cluster, first: int, second: int
 ) -> None:
     """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed.
@@ -155,7 +155,7 @@ def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(
     everywhere(cluster.heads, lambda head: head.api("GET", f"/image/{image}").status == 200, "the saved records")
 
 
-def test_state_disk_of_a_voter_hangs(cluster: Cluster) -> None:
+def test_no_other_voter_may_stop_while_the_state_disk_of_one_hangs(cluster: Cluster) -> None:
     """hashicorp/consul#22064. Its etcd still answers, so all was well, and another voter was allowed to stop."""
     one, other, stuck = cluster.heads
     with frozen(stuck.path(STATE)):
@@ -169,7 +169,7 @@ def test_state_disk_of_a_voter_hangs(cluster: Cluster) -> None:
     recovers(cluster)
 
 
-def test_state_disk_becomes_read_only(cluster: Cluster) -> None:
+def test_a_head_with_a_read_only_state_disk_reports_it_and_accepts_writes(cluster: Cluster) -> None:
     """openebs/openebs#1557. The head uses the other members. This case is the last, because the disk stays so."""
     head = cluster.heads[2]
     head.run("mount", "-o", "remount,abort,errors=remount-ro", STATE)

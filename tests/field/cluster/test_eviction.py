@@ -68,7 +68,7 @@ def evict_with_open_connections(cluster: Cluster, head: Head) -> None:
     everywhere(rest, lambda other: not other.path(f"{STATE}/etcd.needs-reload").exists(), "to finish the eviction")
 
 
-def test_changes_are_refused_after_one_of_three_heads_is_evicted(cluster: Cluster) -> None:
+def test_no_change_is_refused_when_one_of_three_heads_is_evicted(cluster: Cluster) -> None:
     """The two other members were restarted to end their connections. Each restart cost the quorum."""
     leader = cluster.etcd_leader()
     head = cluster.others(leader)[0]
@@ -98,7 +98,7 @@ for client, accepted in pairs:
 """
 
 
-def test_reload_of_etcd_ends_the_connections_of_other_programs(cluster):
+def test_a_reload_of_etcd_ends_only_its_own_connections(cluster):
     head = cluster.heads[0]
     head.write(f"/etc/systemd/system/{ETCD}.d/60-environment.conf", "[Service]\nEnvironment=\n")
     head.systemctl("daemon-reload")
@@ -114,7 +114,7 @@ def test_reload_of_etcd_ends_the_connections_of_other_programs(cluster):
     cluster.settled()
 
 
-def test_changes_are_refused_while_a_head_rotates_its_ca(cluster: Cluster) -> None:
+def test_no_change_is_refused_while_a_head_rotates_its_ca(cluster: Cluster) -> None:
     """Both other heads restarted their etcd at once, because they could not close its connections."""
     leader = cluster.etcd_leader()
     others = cluster.others(leader)
@@ -129,7 +129,7 @@ def test_changes_are_refused_while_a_head_rotates_its_ca(cluster: Cluster) -> No
     cluster.settled()
 
 
-def test_connections_cannot_be_closed_from_outside(cluster: Cluster) -> None:
+def test_etcd_is_restarted_if_its_connections_cannot_be_closed_from_outside(cluster: Cluster) -> None:
     """Without CONFIG_INET_DIAG_DESTROY, `ss --kill` does nothing, and succeeds. Then a restart of etcd ends them."""
     restricted, other, head = cluster.heads
     processes = {one.name: one.show(ETCD, "MainPID") for one in (restricted, other)}

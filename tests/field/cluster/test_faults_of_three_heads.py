@@ -33,11 +33,11 @@ class TestThreeHeads:
         yield cluster
         heads.shut_down_all(booted)
 
-    def test_heads_join_at_the_same_moment(self, cluster: Cluster) -> None:
+    def test_heads_can_join_at_the_same_moment(self, cluster: Cluster) -> None:
         """k3s-io/k3s#4335: etcd accepts one learner at a time, and the second join failed for ever."""
         recovers(cluster)
 
-    def test_all_heads_lose_power_and_one_returns_with_a_new_address(self, cluster: Cluster) -> None:
+    def test_a_head_can_return_from_a_power_failure_with_a_new_address(self, cluster: Cluster) -> None:
         """k3s-io/k3s#5369, rancher/rke2#5651. That head starts first, so it cannot write its record at once."""
         moved, *others = cluster.heads
         for head in others:
@@ -49,7 +49,7 @@ class TestThreeHeads:
         recovers(cluster)
         assert url_of(moved, others[0]) == f"https://10.77.0.201:{PORT}"
 
-    def test_cluster_interface_comes_up_after_another_one(self, cluster: Cluster) -> None:
+    def test_a_head_returns_to_its_address_when_the_interface_comes_up_late(self, cluster: Cluster) -> None:
         """rancher/rke2#5651: the address of a member changed by accident. The head returns to its own address."""
         head, other = cluster.heads[1:]
         head.run("sh", "-c", "ip link add bmc type bridge && ip addr add 192.168.5.2/24 dev bmc && ip link set bmc up")
@@ -66,7 +66,7 @@ class TestThreeHeads:
         finally:
             head.run("ip", "link", "del", "bmc")
 
-    def test_virtual_address_becomes_the_source_address(self, cluster: Cluster) -> None:
+    def test_a_member_works_with_a_virtual_source_address(self, cluster: Cluster) -> None:
         """kubernetes/kubeadm#2614: etcd refuses a member whose certificate lacks the address from keepalived."""
         head = cluster.heads[1]
         head.run("sh", "-c", "ip addr add 10.77.0.250/32 dev eth0; ip route add 10.77.0.0/25 dev eth0 src 10.77.0.250")
@@ -78,7 +78,7 @@ class TestThreeHeads:
             head.run("ip", "addr", "del", "10.77.0.250/32", "dev", "eth0")
         recovers(cluster)
 
-    def test_clock_of_a_head_jumps_beyond_all_certificates(self, cluster: Cluster) -> None:
+    def test_both_sides_name_a_clock_that_jumps_beyond_all_certificates(self, cluster: Cluster) -> None:
         """Found by a review. The heads refuse each other, and both sides name the clock as the reason."""
         other, head = cluster.heads[:2]
         head.set_clock("+400d")
@@ -92,14 +92,14 @@ class TestThreeHeads:
             head.set_clock("")
         recovers(cluster)
 
-    def test_host_name_changes(self, cluster: Cluster) -> None:
+    def test_a_head_stays_a_member_when_its_host_name_changes(self, cluster: Cluster) -> None:
         """projectcalico/calicoctl#967: after a reboot the host name had a domain, and the node was a stranger."""
         head = cluster.heads[2]
         head.run("hostname", f"{head.name}.example.org")
         head.systemctl("restart", UNIT, ETCD)
         recovers(cluster)
 
-    def test_power_failure_damages_the_log_of_a_member(self, cluster: Cluster) -> None:
+    def test_a_member_with_a_damaged_log_is_replaced(self, cluster: Cluster) -> None:
         """etcd-io/etcd#4012. A new member replaces it, and the damaged data do not stay on the disk."""
         head = cluster.heads[2]
         before = member_directories(head)
@@ -111,7 +111,7 @@ class TestThreeHeads:
         (after,) = member_directories(head)
         assert after not in before
 
-    def test_disk_of_the_leader_is_full(self, cluster: Cluster) -> None:
+    def test_writes_continue_while_the_disk_of_the_leader_is_full(self, cluster: Cluster) -> None:
         """etcd-io/etcd#3068, #4220. The others continue, and the member returns when there is space again."""
         head = cluster.etcd_leader()
         other = cluster.others(head)[0]
@@ -132,7 +132,7 @@ class TestThreeHeads:
             head.run("rm", f"{STATE}/filler")
         recovers(cluster, 150)
 
-    def test_head_loses_the_key_of_its_ca(self, cluster: Cluster) -> None:
+    def test_a_head_without_the_key_of_its_ca_joins_again_after_an_eviction(self, cluster: Cluster) -> None:
         """Found by a review. The head gets a vote again with its new CA. Its former tokens stay invalid."""
         other, head = cluster.heads[:2]
         cluster.token(head)
@@ -150,7 +150,7 @@ class TestThreeHeads:
         tokens = other.api("GET", "/tokens").data.values()
         assert {token.get("revoked") for token in tokens if token["issuer"] == head.uid} == {True}
 
-    def test_new_machine_gets_the_address_of_a_dead_head(self, cluster: Cluster) -> None:
+    def test_a_join_at_the_address_of_a_dead_head_names_the_head_to_evict(self, cluster: Cluster) -> None:
         """etcd-io/etcd#1868: "Peer address has existed". The join names the head that must be evicted first."""
         first, _, head = cluster.heads
         head.kill_for_good()
@@ -167,7 +167,7 @@ class TestThreeHeads:
         head.run("sh", "-c", command)
         recovers(cluster)
 
-    def test_dead_voter_is_evicted_while_its_replacement_waits(self, cluster: Cluster) -> None:
+    def test_no_write_is_refused_while_a_dead_voter_is_replaced(self, cluster: Cluster) -> None:
         """Seen in a trial: each of the two remaining voters restarted its member, and that cost the quorum.
 
         The replacement gets the vote, and no change is refused meanwhile.
@@ -185,7 +185,7 @@ class TestThreeHeads:
         assert [one.refusals for one in written] == [[], []]
         wait_for(lambda: not missing(rest[0], written), "all acknowledged writes")
 
-    def test_majority_returns_after_a_recovery(self, cluster: Cluster) -> None:
+    def test_both_sides_report_the_split_when_the_majority_returns_after_a_recovery(self, cluster: Cluster) -> None:
         """k3s-io/k3s#2467: one server was reset while the others were off. Both sides say that there are two."""
         alone, *others = cluster.heads
         for head in others:

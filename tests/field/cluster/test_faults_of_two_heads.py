@@ -27,7 +27,7 @@ class TestTwoHeads:
         yield cluster
         heads.shut_down_all(cluster.heads)
 
-    def test_both_heads_reboot_at_the_same_moment(self, cluster: Cluster) -> None:
+    def test_both_heads_can_reboot_at_the_same_moment(self, cluster: Cluster) -> None:
         """CorfuDB/CorfuDB#2209. Both give up their votes. No reboot leaves the data of a member behind."""
         for head in cluster.heads:
             head.run("systemctl", "poweroff", "--no-block", check=False)
@@ -38,7 +38,7 @@ class TestTwoHeads:
         assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
 
     @pytest.mark.parametrize("firewall", FIREWALLS)
-    def test_firewall_of_a_head_accepts_no_connections(self, cluster: Cluster, firewall: str) -> None:
+    def test_a_head_behind_a_closed_firewall_names_it_and_evicts_nobody(self, cluster: Cluster, firewall: str) -> None:
         """Seen in a trial. The head receives no heartbeats, and no third head can say that the other one is up."""
         other, head = cluster.heads
         with cluster.run.network.dropped(head.name, "-i eth0 -p tcp --syn", FIREWALLS[firewall]):
@@ -64,7 +64,7 @@ class TestTwoHeads:
             wait_for(blames_the_firewall, "the other agent to answer")
         recovers(cluster)
 
-    def test_clock_of_one_head_is_wrong(self, cluster: Cluster) -> None:
+    def test_a_wrong_clock_is_named_and_no_recovery_is_advised(self, cluster: Cluster) -> None:
         """Seen in a trial. Nothing shows which of two clocks is wrong. A recovery would split a working cluster."""
         head = cluster.heads[1]
         head.set_clock("-400d")
@@ -83,7 +83,7 @@ class TestTwoHeads:
             head.set_clock("")
         recovers(cluster)
 
-    def test_one_head_gets_a_new_address(self, cluster: Cluster) -> None:
+    def test_one_head_can_get_a_new_address(self, cluster: Cluster) -> None:
         """etcd-io/etcd#639. The change of the member's URL needs the vote of that member."""
         other, head = cluster.heads
         set_address(head, "10.77.0.202")

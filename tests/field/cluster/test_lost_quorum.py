@@ -12,7 +12,7 @@ from tests.support.heads.operations import recovers, reports
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 
-def test_one_of_two_heads_loses_its_etcd_data_during_maintenance(heads: Heads) -> None:
+def test_a_head_recovers_when_the_other_loses_its_etcd_data_during_maintenance(heads: Heads) -> None:
     """Found by a review. Each head names the reason, and a command that works."""
     cluster = Cluster(heads)
     first, second = booted = heads.boot_all("lost1", "lost2")
@@ -32,7 +32,7 @@ def test_one_of_two_heads_loses_its_etcd_data_during_maintenance(heads: Heads) -
     heads.shut_down(first)
 
 
-def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> None:
+def test_a_join_and_a_write_survive_a_power_failure(heads: Heads) -> None:
     """Found by a review. A head starts from its copy of the records, which was up to ten seconds old."""
     cluster = Cluster(heads)
     first, second = booted = heads.boot_all("early1", "early2", state_size="600M")
@@ -53,7 +53,7 @@ def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> N
     heads.shut_down(first)
 
 
-def test_head_that_missed_a_join_starts_first(heads: Heads) -> None:
+def test_a_new_head_stays_a_member_when_one_that_missed_its_join_starts_first(heads: Heads) -> None:
     """Seen in a trial: the new head was not in that head's old list, and concluded that it was removed."""
     cluster = Cluster(heads)
     *majority, absent, new = booted = heads.boot_all("missed1", "missed2", "missed3", "missed4")

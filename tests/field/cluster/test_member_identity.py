@@ -100,7 +100,7 @@ def has_caught_up(head: Head, revision: int) -> bool:
     return int(ask_etcd(head, "maintenance/status").get("header", {}).get("revision", 0)) >= revision
 
 
-def test_same_nat_address_and_a_proxy(cluster: Cluster) -> None:
+def test_heads_with_the_same_nat_address_and_a_proxy_form_a_cluster(cluster: Cluster) -> None:
     cluster.settled()
     for head in cluster.heads:
         assert own_record(head)["url"] == f"https://{host_of(head)}:52390"
@@ -108,7 +108,7 @@ def test_same_nat_address_and_a_proxy(cluster: Cluster) -> None:
         assert head.path("/run/clusterware-head-agent/ca.pem").read_text().count("BEGIN") == 3
 
 
-def test_address_on_another_interface(cluster: Cluster) -> None:
+def test_an_address_on_another_interface_does_not_change_the_urls(cluster: Cluster) -> None:
     head = cluster.heads[1]
     before = own_record(head)
     head.run("sh", "-c", "ip link add aa0 type bridge && ip addr add 192.168.5.2/24 dev aa0 && ip link set aa0 up")
@@ -121,7 +121,9 @@ def test_address_on_another_interface(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(("number", "network"), [(0, "late"), (1, "at boot")])
-def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads, number: int, network: str) -> None:
+def test_a_copied_machine_stops_itself_beside_the_original(
+    cluster: Cluster, heads: Heads, number: int, network: str
+) -> None:
     original = cluster.heads[number]
     before = own_record(original)
     with copied_state(original) as state:
@@ -146,7 +148,7 @@ def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads, numb
     cluster.settled()
 
 
-def test_snapshot_of_a_member_is_restored(cluster: Cluster) -> None:
+def test_a_member_that_is_restored_from_a_snapshot_catches_up(cluster: Cluster) -> None:
     """A member that lost what it had agreed to is replaced by a new one."""
     head, other = cluster.heads[2], cluster.heads[0]
     with copied_state(head) as state:
@@ -163,7 +165,7 @@ def test_snapshot_of_a_member_is_restored(cluster: Cluster) -> None:
     assert len(head.api("GET", "/images").data) == len(other.api("GET", "/images").data)
 
 
-def test_head_was_off_for_400_days(cluster: Cluster) -> None:
+def test_a_head_that_was_off_for_400_days_renews_its_certificate(cluster: Cluster) -> None:
     """Its certificate has expired meanwhile."""
     head = cluster.heads[1]
     head.set_clock("-400d")
@@ -172,7 +174,7 @@ def test_head_was_off_for_400_days(cluster: Cluster) -> None:
     assert "Head certificate issued: it expires soon" in head.journal()
 
 
-def test_head_is_installed_again_with_its_uid(cluster: Cluster) -> None:
+def test_a_reinstalled_head_joins_with_its_uid_after_an_eviction(cluster: Cluster) -> None:
     head, other = cluster.heads[2], cluster.heads[0]
     stop_with_etcd(head)
     head.run("sh", "-c", f"rm -rf {STATE}/*")
@@ -188,7 +190,7 @@ def test_head_is_installed_again_with_its_uid(cluster: Cluster) -> None:
     cluster.settled(seconds=60)
 
 
-def test_one_head_tells_the_others_that_they_were_removed(cluster: Cluster) -> None:
+def test_a_head_does_not_believe_a_peer_that_it_was_removed(cluster: Cluster) -> None:
     """A head believes its database, not a peer, about its own membership."""
     first, second, liar = cluster.heads
     liar.kill_for_good()
@@ -213,7 +215,7 @@ def test_one_head_tells_the_others_that_they_were_removed(cluster: Cluster) -> N
 @pytest.mark.skipif(platform.freedesktop_os_release().get("VERSION_ID") != "12", reason="need the etcd of Debian 12")
 @pytest.mark.skipif("ETCD" in os.environ, reason="begins with the etcd of Debian 12")
 @pytest.mark.fetched("etcd-3.5")
-def test_two_versions_of_etcd(cluster: Cluster) -> None:
+def test_two_versions_of_etcd_work_together_until_all_are_upgraded(cluster: Cluster) -> None:
     """Debian 12 has 3.4, Debian 13 has 3.5. They work together. Once all members are new, no old one can come back."""
     old, new = Path("/usr/bin/etcd"), Path("build/etcd-3.5")
 
@@ -250,7 +252,7 @@ def test_closed_port_is_named(cluster: Cluster, firewall: str) -> None:
     cluster.settled()
 
 
-def test_all_heads_leave_at_once(cluster: Cluster) -> None:
+def test_all_heads_can_leave_at_once_and_keep_the_records(cluster: Cluster) -> None:
     """Each continues alone. The last one keeps the database until the others have left."""
     cluster.heads[0].api("POST", "/images", {"name": "everywhere"})
 

@@ -38,7 +38,7 @@ def cluster(heads: Heads) -> Iterator[Cluster]:
     heads.shut_down_all(cluster.heads)
 
 
-def test_head_that_stopped_first_starts_first(cluster: Cluster) -> None:
+def test_a_head_that_stopped_first_warns_that_it_may_lack_changes(cluster: Cluster) -> None:
     """rcbops/chef-cookbooks#648. The head lacks the last changes, and says so before it continues alone."""
     last, first = cluster.heads
     power_off_in_order(first)
@@ -57,7 +57,7 @@ def test_head_that_stopped_first_starts_first(cluster: Cluster) -> None:
     assert first.api("GET", f"/image/{image}").status == 200
 
 
-def test_record_of_a_head_is_replaced_without_its_url(cluster: Cluster) -> None:
+def test_a_head_stays_a_member_when_its_record_is_replaced_without_its_url(cluster: Cluster) -> None:
     """Found by a review. A client sent only the keys and a description. The other head revoked this one's member."""
     head, other = cluster.heads
     before = head.api("GET", "/heads").data[other.uid]
@@ -71,7 +71,7 @@ def test_record_of_a_head_is_replaced_without_its_url(cluster: Cluster) -> None:
     assert "ESTAB" not in head.journal(ETCD), "its connections were closed"
 
 
-def test_two_heads_evict_each_other(cluster: Cluster) -> None:
+def test_of_two_heads_that_evict_each_other_one_stays(cluster: Cluster) -> None:
     """Found by a review. Both heads were removed, and no head was left to join."""
     with ThreadPoolExecutor(2) as pool:
         results = list(pool.map(evict, cluster.heads, reversed(cluster.heads)))
@@ -82,7 +82,7 @@ def test_two_heads_evict_each_other(cluster: Cluster) -> None:
     cluster.rejoin(removed)
 
 
-def test_head_is_evicted_while_it_joins(cluster: Cluster) -> None:
+def test_a_join_reports_that_the_head_was_evicted_meanwhile(cluster: Cluster) -> None:
     """Like rancher/rke2#347: a head that has not finished its join is removed. The join names the removal."""
     founder, head = cluster.heads
     head.run("cw-headctl", "leave", "--yes")
@@ -101,7 +101,7 @@ def test_head_is_evicted_while_it_joins(cluster: Cluster) -> None:
     cluster.rejoin(head)
 
 
-def test_copy_of_a_member_joins(cluster: Cluster, heads: Heads) -> None:
+def test_a_copy_of_a_member_cannot_join(cluster: Cluster, heads: Heads) -> None:
     """Found by a review. The machine was copied before it joined. The copy was accepted, and its command hung."""
     founder, original = cluster.heads
     original.run("cw-headctl", "leave", "--yes")
@@ -124,7 +124,7 @@ def test_copy_of_a_member_joins(cluster: Cluster, heads: Heads) -> None:
     recovers(cluster)
 
 
-def test_two_heads_join_each_other(heads: Heads) -> None:
+def test_two_heads_that_join_each_other_end_in_one_cluster(heads: Heads) -> None:
     booted = heads.boot_all("each1", "each2")
     for head in booted:
         head.start_agent()

@@ -1,4 +1,4 @@
-"""Public reports about the network, names and ports of clusters, replayed on booted heads."""
+"""A cluster copes with ports in use, lost packets, swapped addresses and a silent DNS."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def formed(cluster: Cluster) -> Cluster:
     return cluster
 
 
-def test_agent_listens_only_on_its_second_address(heads: Heads) -> None:
+def test_etcd_uses_the_address_on_which_the_agent_listens(heads: Heads) -> None:
     """Like kubernetes/kubeadm#1359. etcd uses the address of the agent, and a foreign address in the URL is named."""
     head = heads.boot("second", state_size="600M")
     own = f"{head.address}/24 dev eth0"
@@ -75,7 +75,7 @@ def test_agent_listens_only_on_its_second_address(heads: Heads) -> None:
     heads.shut_down(head)
 
 
-def test_port_is_in_use_when_the_cluster_forms(cluster: Cluster) -> None:
+def test_a_port_in_use_is_named_when_the_cluster_forms(cluster: Cluster) -> None:
     """etcd-io/etcd#5688. The commands name the port, and leave no failing etcd behind."""
     first, second, _ = cluster.heads
     with port_in_use(first, PEER_PORT):
@@ -87,7 +87,7 @@ def test_port_is_in_use_when_the_cluster_forms(cluster: Cluster) -> None:
     recovers(Cluster(cluster.run, [first, second]))
 
 
-def test_port_is_in_use_at_a_later_boot(formed: Cluster) -> None:
+def test_a_member_keeps_its_data_while_its_port_is_in_use(formed: Cluster) -> None:
     """etcd-io/etcd#5688. The member keeps its data, and returns when the port is free."""
     other, _, head = formed.heads
     before = member_directories(head)
@@ -101,7 +101,7 @@ def test_port_is_in_use_at_a_later_boot(formed: Cluster) -> None:
     assert member_directories(head) == before
 
 
-def test_large_packets_are_lost(formed: Cluster) -> None:
+def test_the_mtu_is_named_when_large_packets_are_lost(formed: Cluster) -> None:
     """kubernetes/kubeadm#1353: a wrong MTU. Heartbeats arrive, but the head loses the database."""
     other, _, head = formed.heads
     with formed.run.network.dropped(head.name, "-i eth0 -m length --length 1401:65535"):
@@ -113,7 +113,7 @@ def test_large_packets_are_lost(formed: Cluster) -> None:
     recovers(formed)
 
 
-def test_two_heads_swap_their_addresses(formed: Cluster) -> None:
+def test_two_heads_can_swap_their_addresses(formed: Cluster) -> None:
     """k3d-io/k3d#550. etcd refuses a URL that another member has. With the old URLs, the two need the third head."""
     third, one, other = formed.heads
     for head, address in ((one, other.address), (other, one.address)):
@@ -130,7 +130,7 @@ def test_two_heads_swap_their_addresses(formed: Cluster) -> None:
     recovers(formed)
 
 
-def test_dns_does_not_answer(formed: Cluster) -> None:
+def test_a_head_works_and_names_the_cause_while_dns_does_not_answer(formed: Cluster) -> None:
     """etcd-io/etcd#7798, apprenda/kismatic#145. The head names the cause, and its lookups block no other work.
 
     It reaches the other heads at the addresses in their records. So it has the database, even without its own member.

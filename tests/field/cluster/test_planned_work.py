@@ -43,7 +43,7 @@ def maintain(cluster, head):
     wait_for_silence(watcher)
 
 
-def test_maintenance_with_two_heads_a_recovery_and_maintenance_with_three(heads):
+def test_maintenance_raises_no_alarm_and_a_lost_quorum_does(heads):
     cluster = Cluster(heads)
     first, second, third = booted = heads.boot_all("planned1", "planned2", "planned3")
     cluster.start([first, second])

@@ -31,7 +31,7 @@ def shut_down(head: Head, other: Head, name: str) -> None:
     wait_for(lambda: other.api("POST", "/images", {"name": name}).status in (201, 409), "a write")
 
 
-def test_heads_are_rebooted_in_turn(cluster: Cluster) -> None:
+def test_writes_continue_while_the_heads_reboot_in_turn(cluster: Cluster) -> None:
     first, second = cluster.heads
     first.run("cw-headctl", "heads", "ok-to-stop", "--wait", "30")
     shut_down(first, second, "without-first")
@@ -47,7 +47,7 @@ def test_heads_are_rebooted_in_turn(cluster: Cluster) -> None:
     assert cluster.voters() == 2
 
 
-def test_both_heads_lose_power_during_writes(cluster: Cluster) -> None:
+def test_no_acknowledged_write_is_lost_when_both_heads_lose_power(cluster: Cluster) -> None:
     cluster.settled()
     lost, left = cluster.heads
     with writing(cluster.heads, every=0.0) as done:

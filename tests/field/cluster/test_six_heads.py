@@ -34,7 +34,7 @@ def named(heads: Heads) -> Iterator[Cluster]:
     heads.shut_down_all(booted)
 
 
-def test_six_heads_are_cut_into_three_and_three(named: Cluster) -> None:
+def test_only_the_half_with_the_quorum_can_evict_the_other(named: Cluster) -> None:
     """Five heads hold the database, so one half can write. That half can remove the other heads."""
     members = wait_for_etcd(named.heads[0], "cluster/member/list")["members"]
     voters = {one["name"] for one in members if "isLearner" not in one}
@@ -53,7 +53,7 @@ def test_six_heads_are_cut_into_three_and_three(named: Cluster) -> None:
     everywhere(lost, says_removed, "to say that it was removed", 60)
 
 
-def test_all_heads_get_new_addresses_at_once(named: Cluster) -> None:
+def test_heads_find_each_other_by_name_when_all_addresses_change(named: Cluster) -> None:
     """They find each other by name."""
     moved = {}
     for head in named.heads:

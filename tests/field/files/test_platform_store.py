@@ -85,7 +85,7 @@ def test_without_a_source_nothing_is_listed_and_both_ways_out_are_named(platform
     assert "platform_url" in platform.run("cw-headctl", "doctor", check=False).stdout
 
 
-def test_the_platforms_store_has_a_second_path(platform: Head) -> None:
+def test_the_platforms_store_is_recognized_under_a_second_path(platform: Head) -> None:
     """The store has moved to a larger disk, and one of the two configurations names a link."""
     platform.run("ln", "-s", platform.store, "/srv/moved")
     configure(platform, "[files]\nroot = /srv/moved\n")

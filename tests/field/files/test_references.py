@@ -1,4 +1,4 @@
-"""Stores in which needed files were listed as unused, or unused files were kept."""
+"""Files that a URL, an alias or a script refers to are kept, and the others are unused."""
 
 from __future__ import annotations
 

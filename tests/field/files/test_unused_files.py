@@ -1,4 +1,4 @@
-"""Cases from people who run image stores. The agent keeps every needed file, and can remove all others."""
+"""Unused files on a booted head: the agent keeps every needed file, and can remove all others."""
 
 from __future__ import annotations
 
@@ -321,7 +321,7 @@ def test_a_link_counts_in_a_directory_that_cannot_be_listed(store: Head) -> None
     assert "pool/v1" not in listed
 
 
-def test_a_dead_rsync_leaves_a_file_in_a_mirror(store: Head) -> None:
+def test_the_leftover_of_a_dead_rsync_in_a_mirror_is_unused(store: Head) -> None:
     """The repository refers to the whole directory. Other hidden files there stay."""
     write(store, "mirror/a.rpm", "mirror/.a.rpm.sha256", "mirror/.htaccess.Backup", "mirror/.big.iso.Xa81Qz")
     create(store, "/repos", {"name": "mirror", "urls": ["http://head1/storage/mirror/"]})

@@ -28,7 +28,7 @@ def head(heads: Heads) -> Iterator[Head]:
 
 
 @pytest.mark.parametrize("where", ["failed", "replacement"])
-def test_the_agent_stopped_the_replacement_of_a_failed_service(units: UnitFiles, where: str) -> None:
+def test_the_agent_does_not_stop_the_replacement_of_a_failed_service(units: UnitFiles, where: str) -> None:
     """The agent never stops a service by starting another, whichever of the two declares the conflict."""
     dnsmasq = "Conflicts=clusterware-dnsmasq.service"
     units.run("clusterware-dhcpd", unit=dnsmasq if where == "failed" else "")
@@ -43,7 +43,7 @@ def test_the_agent_stopped_the_replacement_of_a_failed_service(units: UnitFiles,
     assert units.state("clusterware-dhcpd") != "active"
 
 
-def test_the_agent_stopped_a_service_that_conflicts_with_a_requirement(units: UnitFiles) -> None:
+def test_the_agent_does_not_stop_a_service_that_conflicts_with_a_requirement(units: UnitFiles) -> None:
     """The same for what a start pulls in: a requirement of the failed service conflicts with an active one."""
     units.add("clusterware-old", unit="Conflicts=clusterware-new.service", load=False)
     units.add("clusterware-new", load=False)
@@ -56,7 +56,7 @@ def test_the_agent_stopped_a_service_that_conflicts_with_a_requirement(units: Un
     assert units.state("clusterware-new") == "active"
 
 
-def test_an_upgrade_started_what_the_operator_had_stopped(units: UnitFiles) -> None:
+def test_an_upgrade_does_not_start_what_an_operator_stopped(units: UnitFiles) -> None:
     """A crashed service that was stopped stays failed for systemd: only the agent can remember the stop."""
     units.run("clusterware-x")
     with units.crashed("clusterware-x"):
@@ -72,7 +72,7 @@ def test_an_upgrade_started_what_the_operator_had_stopped(units: UnitFiles) -> N
     assert units.state("clusterware-x") == "failed"
 
 
-def test_a_package_script_ended_the_restarts_of_a_failed_service(units: UnitFiles) -> None:
+def test_a_failed_service_is_restarted_after_a_try_restart(units: UnitFiles) -> None:
     """`try-restart` does nothing to a failed service, and is no stop."""
     units.run("clusterware-x")
     units.head.run("sh", "-c", "systemctl kill -s KILL clusterware-x; sleep 0.2; systemctl try-restart clusterware-x")
@@ -81,7 +81,7 @@ def test_a_package_script_ended_the_restarts_of_a_failed_service(units: UnitFile
 
 
 @pytest.mark.parametrize("restart", ["", "Restart=on-failure\nRestartSec=100ms\n"])
-def test_after_a_boot_the_database_ran_and_what_needs_it_did_not(heads: Heads, units: UnitFiles, restart: str) -> None:
+def test_a_service_starts_when_its_requirement_recovers_at_boot(heads: Heads, units: UnitFiles, restart: str) -> None:
     """systemd forgets the services that require the database, also if it restarts the database itself."""
     service = f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{ONCE.format('db')}'\n{restart}"
     units.add("clusterware-db", service, load=False)
@@ -96,7 +96,7 @@ def test_after_a_boot_the_database_ran_and_what_needs_it_did_not(heads: Heads, u
 
 
 @pytest.mark.parametrize("restart", ["", "Restart=on-failure\nRestartSec=100ms\n"])
-def test_a_service_that_is_bound_to_another_stayed_down_after_its_restart(units: UnitFiles, restart: str) -> None:
+def test_a_bound_service_returns_with_the_one_that_it_is_bound_to(units: UnitFiles, restart: str) -> None:
     """`BindsTo=` stops it when the other fails, and nothing starts it again."""
     units.run("clusterware-db", SLEEP + restart)
     units.run("clusterware-bound", unit="BindsTo=clusterware-db.service\nAfter=clusterware-db.service")
@@ -109,7 +109,7 @@ def test_a_service_that_is_bound_to_another_stayed_down_after_its_restart(units:
         units.wait_restarted(name, pid)
 
 
-def test_a_service_that_reached_its_time_limit_while_the_agent_was_away_stayed_down(units: UnitFiles) -> None:
+def test_a_service_that_reached_its_time_limit_while_the_agent_was_away_is_restarted(units: UnitFiles) -> None:
     """RuntimeMaxSec= looks like a stop in systemd's timestamps, and nobody asked for one."""
     units.head.stop_agent()
     units.run("clusterware-x", f"RuntimeMaxSec=2\n{SLEEP}")
@@ -120,7 +120,7 @@ def test_a_service_that_reached_its_time_limit_while_the_agent_was_away_stayed_d
     units.wait("clusterware-x", "active")
 
 
-def test_a_restart_of_the_agent_lost_the_second_half_of_stop_and_start(units: UnitFiles) -> None:
+def test_the_agent_finishes_a_stop_and_start_after_its_own_restart(units: UnitFiles) -> None:
     """The rest of the sequence is saved and finished, and the client is told so."""
     units.run("clusterware-x", "ExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 12\n")
     before = units.head.show("clusterware-x", "MainPID")
@@ -139,7 +139,7 @@ def test_a_restart_of_the_agent_lost_the_second_half_of_stop_and_start(units: Un
 
 
 @pytest.mark.parametrize("how", ["BindsTo=clusterware-web.service", "StopWhenUnneeded=yes"])
-def test_a_service_stayed_down_because_systemd_had_stopped_its_helper(units: UnitFiles, how: str) -> None:
+def test_a_service_is_restarted_with_the_helper_that_systemd_stopped(units: UnitFiles, how: str) -> None:
     """Only what an operator stopped must not be started along with a failed service."""
     units.add("clusterware-helper", unit=how, install="", load=False)
     units.run("clusterware-web", unit="Wants=clusterware-helper.service")
@@ -152,7 +152,7 @@ def test_a_service_stayed_down_because_systemd_had_stopped_its_helper(units: Uni
     units.wait("clusterware-helper", "active")
 
 
-def test_an_upgrade_started_a_service_that_was_only_enabled(units: UnitFiles) -> None:
+def test_an_upgrade_does_not_start_a_service_that_is_only_enabled(units: UnitFiles) -> None:
     """It is enabled for the next boot, and was never started; what it requires was restarted meanwhile."""
     units.run("clusterware-db")
     units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
@@ -168,7 +168,7 @@ def test_an_upgrade_started_a_service_that_was_only_enabled(units: UnitFiles) ->
     assert units.state("clusterware-api") == "inactive"
 
 
-def test_a_service_could_not_be_stopped_while_the_agent_restarted_it(units: UnitFiles) -> None:
+def test_a_service_can_be_stopped_while_the_agent_restarts_it(units: UnitFiles) -> None:
     """A request does not wait until a start that never becomes ready has timed out."""
     ready_once = "test -e /run/ready || { touch /run/ready; systemd-notify --ready; }; exec sleep infinity"
     units.run("clusterware-x", f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{ready_once}'")
@@ -189,7 +189,7 @@ def test_a_service_could_not_be_stopped_while_the_agent_restarted_it(units: Unit
         ("ExecStart=/bin/false\nType=oneshot", "one-shot"),
     ],
 )
-def test_the_agent_repeated_what_must_not_be_repeated(units: UnitFiles, service: str, why: str) -> None:
+def test_a_one_shot_or_a_prevented_exit_status_is_not_restarted(units: UnitFiles, service: str, why: str) -> None:
     """The unit forbids it, or it is a one-shot, whose work may not be safe to do twice."""
     units.add("clusterware-never", service, load=False)
     units.head.systemctl("enable", "clusterware-never")
@@ -199,7 +199,7 @@ def test_the_agent_repeated_what_must_not_be_repeated(units: UnitFiles, service:
     assert "Starting failed unit again: clusterware-never" not in units.head.journal().rpartition("Agent started")[2]
 
 
-def test_a_restart_started_what_needs_a_person_in_rescue_mode(units: UnitFiles) -> None:
+def test_restarts_wait_until_rescue_mode_ends(units: UnitFiles) -> None:
     """In rescue mode somebody repairs the system, and wants it quiet."""
     units.run("clusterware-x", unit="DefaultDependencies=no")
     units.add("rescue", "Type=idle\nExecStart=/bin/sleep infinity", "DefaultDependencies=no", install="")
@@ -214,7 +214,7 @@ def test_a_restart_started_what_needs_a_person_in_rescue_mode(units: UnitFiles) 
 
 
 @pytest.mark.parametrize("agent", ["busy", "away"])
-def test_a_new_service_had_failed_for_its_requirement_before_it_was_listed(units: UnitFiles, agent: str) -> None:
+def test_a_new_service_starts_if_its_requirement_failed_before_it_was_listed(units: UnitFiles, agent: str) -> None:
     pid = units.head.show(UNIT, "MainPID")
     if agent == "away":
         units.head.stop_agent()
@@ -232,7 +232,7 @@ def test_a_new_service_had_failed_for_its_requirement_before_it_was_listed(units
     units.wait("clusterware-api", "active")
 
 
-def test_a_restart_started_another_service_that_had_been_stopped(units: UnitFiles) -> None:
+def test_a_restart_does_not_start_a_wanted_service_that_an_operator_stopped(units: UnitFiles) -> None:
     """systemd/systemd#39429: the restart of a failed service pulls in what it wants, whoever had stopped that."""
     units.run("clusterware-a")
     units.run("clusterware-b", unit="Wants=clusterware-a.service")

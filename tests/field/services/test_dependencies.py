@@ -34,7 +34,7 @@ def spoil(units: UnitFiles) -> Iterator[Callable[[], object]]:
     units.head.run("rm", "-f", "/run/bad")
 
 
-def test_a_start_silently_stopped_another_service(units: UnitFiles) -> None:
+def test_a_start_names_the_conflicting_service_that_it_stops(units: UnitFiles) -> None:
     """systemd/systemd#33781: neither systemctl nor the journal tells about `Conflicts=`."""
     units.run("clusterware-dhcpd")
     units.add("clusterware-dnsmasq", unit="Conflicts=clusterware-dhcpd.service")
@@ -45,7 +45,7 @@ def test_a_start_silently_stopped_another_service(units: UnitFiles) -> None:
     assert "stopped clusterware-dhcpd" in entry["detail"]
 
 
-def test_after_stop_and_start_a_dependent_service_was_down(units: UnitFiles) -> None:
+def test_a_stop_names_the_dependent_service_that_it_stops(units: UnitFiles) -> None:
     """systemd/systemd#7136: a stop reaches the services that require this one, a start does not."""
     units.run("clusterware-db")
     units.run("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
@@ -55,7 +55,7 @@ def test_after_stop_and_start_a_dependent_service_was_down(units: UnitFiles) -> 
     assert "stopped clusterware-api" in entry["detail"]
 
 
-def test_a_start_was_told_as_failed_without_the_service_that_it_needs(units: UnitFiles) -> None:
+def test_a_failed_start_names_the_requirement_that_failed(units: UnitFiles) -> None:
     """The reason is in the other service's journal, so the answer names it."""
     units.add("clusterware-db", "Type=oneshot\nExecStart=/bin/false", load=False)
     units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
@@ -75,7 +75,7 @@ def test_a_wanted_service_that_fails_is_named(units: UnitFiles) -> None:
     assert (result["result"], result["detail"]) == ("done", "clusterware-t, which it does not require, has failed")
 
 
-def test_a_restart_reached_other_services(units: UnitFiles) -> None:
+def test_a_restart_names_the_other_services_that_it_restarts(units: UnitFiles) -> None:
     """systemd/systemd#5470: PartOf= passes a restart on to those that run. The result names them."""
     units.run("clusterware-j")
     units.add("clusterware-k", unit="PartOf=clusterware-j.service")
@@ -85,7 +85,7 @@ def test_a_restart_reached_other_services(units: UnitFiles) -> None:
     assert units.state("clusterware-k") == "inactive"
 
 
-def test_the_daemon_behind_an_empty_unit_had_failed(units: UnitFiles, spoil: Callable[[], object]) -> None:
+def test_a_start_fails_if_the_daemon_behind_an_empty_unit_fails(units: UnitFiles, spoil: Callable[[], object]) -> None:
     """systemd/systemd#4909. The daemon is two steps away, starts last, and is no service of the head."""
     units.add("daemon-m", _FAILS_IF_BAD, "PartOf=middle-m.service\nAfter=clusterware-m.service")
     units.add("middle-m", _UMBRELLA, "PartOf=clusterware-m.service\nWants=daemon-m.service")
@@ -102,7 +102,7 @@ def test_the_daemon_behind_an_empty_unit_had_failed(units: UnitFiles, spoil: Cal
         assert (result["result"], "daemon-m has failed" in result["detail"]) == ("failed", True), result
 
 
-def test_a_part_ended_soon_after_the_restart(units: UnitFiles, spoil: Callable[[], object]) -> None:
+def test_a_restart_names_a_part_that_ends_soon(units: UnitFiles, spoil: Callable[[], object]) -> None:
     units.run("clusterware-n", _UMBRELLA)
     program = "ExecStart=/bin/sh -c 'test -e /run/bad || exec sleep infinity; sleep 0.5; exit 1'"
     units.run("clusterware-o", program, "PartOf=clusterware-n.service")
@@ -116,7 +116,7 @@ def test_a_part_ended_soon_after_the_restart(units: UnitFiles, spoil: Callable[[
     assert (done.returncode in (1, 3), "clusterware-o" in done.stdout.splitlines()[-1]) == (True, True), done.stdout
 
 
-def test_a_reload_that_was_passed_on_had_failed(units: UnitFiles) -> None:
+def test_a_reload_fails_if_a_propagated_reload_fails(units: UnitFiles) -> None:
     units.run("clusterware-p", _UMBRELLA)
     reload = "ExecReload=/bin/sh -c 'sleep 0.3; exit 1'"
     units.run("clusterware-q", SLEEP + reload, "ReloadPropagatedFrom=clusterware-p.service")
@@ -126,7 +126,7 @@ def test_a_reload_that_was_passed_on_had_failed(units: UnitFiles) -> None:
     assert (result["result"], "clusterware-q could not reload" in result["detail"]) == ("failed", True)
 
 
-def test_a_part_still_ran_after_a_stop(units: UnitFiles) -> None:
+def test_a_stop_waits_for_the_parts(units: UnitFiles) -> None:
     units.run("clusterware-r", _UMBRELLA)
     units.run("clusterware-s", SLEEP + "ExecStop=/bin/sleep 1", "PartOf=clusterware-r.service")
 

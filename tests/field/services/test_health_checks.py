@@ -109,7 +109,7 @@ def test_a_service_that_accepts_connections_and_never_answers_is_up_with_a_findi
     assert head.show("clusterware-hangs", "MainPID") == pid, "without `restart = yes` the agent restarts nothing"
 
 
-def test_a_service_that_does_not_listen_on_its_port(head: Head) -> None:
+def test_a_service_that_does_not_listen_on_its_port_fails_its_check(head: Head) -> None:
     failed(head, "closed", "the connection is refused: no process listens there")
 
 

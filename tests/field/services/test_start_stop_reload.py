@@ -46,7 +46,7 @@ def again_and_again(head: Head, command: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize(("status", "restart"), [(1, "no"), (0, "no"), (1, "always")])
-def test_a_start_was_a_success_and_the_program_had_ended(units: UnitFiles, status: int, restart: str) -> None:
+def test_a_start_is_no_success_if_the_program_ends_soon(units: UnitFiles, status: int, restart: str) -> None:
     """ansible/ansible#24450: with Type=simple, the job ends before the program has read its configuration."""
     # It ends in the middle of the watch. One that exits with 0 before the agent's answer has done its work.
     name = units.add(
@@ -56,7 +56,7 @@ def test_a_start_was_a_success_and_the_program_had_ended(units: UnitFiles, statu
     assert services(units, "start", name, *_WATCH)[0] in (1, 3)
 
 
-def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) -> None:
+def test_a_start_fails_if_the_service_dies_before_it_is_ready(units: UnitFiles) -> None:
     """It says so where systemd knows by then, as it does of a service that tells when it is ready."""
     units.add("clusterware-x", "Type=notify\nExecStart=/bin/sh -c 'exit 4'")
 
@@ -66,7 +66,7 @@ def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) ->
     assert "status 4" in entry["detail"]
 
 
-def test_a_start_whose_condition_does_not_hold_was_done(units: UnitFiles) -> None:
+def test_a_start_whose_condition_does_not_hold_is_skipped(units: UnitFiles) -> None:
     """systemd calls the job done, and the service does not run."""
     units.add("clusterware-x", unit="ConditionPathExists=/nowhere")
     for word in ("start", "restart"):
@@ -75,7 +75,7 @@ def test_a_start_whose_condition_does_not_hold_was_done(units: UnitFiles) -> Non
         assert "ConditionPathExists=/nowhere" in entry["detail"]
 
 
-def test_a_daemon_reached_the_start_limit_because_its_group_was_missing(units: UnitFiles) -> None:
+def test_a_missing_group_is_named_as_the_cause_of_the_start_limit(units: UnitFiles) -> None:
     """warewulf/warewulf#34: systemd's last word is about the limit, and the cause is further up."""
     units.add("clusterware-h", f"Group=missing\nRestart=always\n{SLEEP}")
 
@@ -86,7 +86,7 @@ def test_a_daemon_reached_the_start_limit_because_its_group_was_missing(units: U
     wait_for(lambda: "group" in units.head.run(*status, check=False).stdout.lower(), "the cause in the status")
 
 
-def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
+def test_a_canceled_start_gives_the_reason(units: UnitFiles) -> None:
     """sonic-net/sonic-buildimage#7508: "Job canceled" says neither by what nor how the service is now."""
     units.add("clusterware-x", f"ExecStartPre=/bin/sleep infinity\n{SLEEP}")
     entry: list[dict[str, str]] = []
@@ -101,7 +101,7 @@ def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
     assert "another request replaced it" in entry[0]["detail"]
 
 
-def test_a_start_hung_during_a_daemon_reload(units: UnitFiles) -> None:
+def test_a_start_and_a_stop_finish_during_a_daemon_reload(units: UnitFiles) -> None:
     """systemd/systemd#5328: the end of a job is not signalled if it comes in a reload."""
     units.add("clusterware-x")
 
@@ -111,7 +111,7 @@ def test_a_start_hung_during_a_daemon_reload(units: UnitFiles) -> None:
             assert units.result("stop", "clusterware-x")["result"] == "done"
 
 
-def test_a_stop_that_ended_badly_was_a_success(units: UnitFiles) -> None:
+def test_a_stop_reports_a_bad_exit_status(units: UnitFiles) -> None:
     """systemd/systemd#6478: `stop` succeeds, and nobody learns that the service lost its data on the way."""
     units.run("clusterware-x", _ENDS_BADLY)
 
@@ -121,7 +121,7 @@ def test_a_stop_that_ended_badly_was_a_success(units: UnitFiles) -> None:
     assert "exit status 3" in entry["detail"]
 
 
-def test_processes_still_ran_after_a_stop(units: UnitFiles) -> None:
+def test_a_stop_reports_the_processes_that_still_run(units: UnitFiles) -> None:
     """k3s-io/k3s#1590: with KillMode=process, a stop ends only the main process."""
     units.run("clusterware-d", "KillMode=process\nExecStart=/bin/sh -c 'sleep 4242 & exec sleep infinity'")
     wait_for(lambda: len(units.head.processes("clusterware-d.service")) == 2, "the second process")
@@ -136,7 +136,7 @@ def test_processes_still_ran_after_a_stop(units: UnitFiles) -> None:
 @pytest.mark.parametrize(
     ("suffix", "text"), [("socket", "[Socket]\nListenStream=/run/x.sock"), ("timer", "[Timer]\nOnBootSec=99d")]
 )
-def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text: str) -> None:
+def test_a_stop_names_the_unit_that_can_start_the_service_again(units: UnitFiles, suffix: str, text: str) -> None:
     """Its socket or timer starts it again: `systemctl stop` names it, and so does the agent."""
     units.add("clusterware-x", load=False)
     units.add(f"clusterware-x.{suffix}", text, install="")
@@ -149,7 +149,7 @@ def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text
     assert f"clusterware-x.{suffix}" in entry["detail"]
 
 
-def test_the_check_of_the_configuration_failed_and_nothing_said_so(units: UnitFiles) -> None:
+def test_a_restart_names_the_exec_start_pre_that_failed(units: UnitFiles) -> None:
     """systemd/systemd#11868: the command that fails is ExecStartPre=. The main process has nothing to tell."""
     units.run(
         "clusterware-g", f"ExecStartPre=-/bin/false\nExecStartPre=/bin/sh -c 'test ! -e /run/typo || exit 255'\n{SLEEP}"
@@ -160,7 +160,7 @@ def test_the_check_of_the_configuration_failed_and_nothing_said_so(units: UnitFi
 
 
 @pytest.mark.parametrize("action", ["reload", "restart", "start"])
-def test_a_crash_was_hidden_because_systemd_restarted_the_daemon(units, action):
+def test_a_crash_is_reported_although_systemd_restarts_the_daemon(units, action):
     name = f"clusterware-{action}"
     program = f"until rm /run/{name} 2>/dev/null; do sleep 0.1; done; sleep 0.5; exit 1"
     hook = "ExecReload" if action == "reload" else "ExecStopPost"
@@ -174,7 +174,7 @@ def test_a_crash_was_hidden_because_systemd_restarted_the_daemon(units, action):
     assert (status, result.get("ended")) in ((3, [name]), (1, None))
 
 
-def test_a_reload_was_a_success_and_ended_the_daemon(units: UnitFiles) -> None:
+def test_a_reload_that_ends_the_daemon_is_no_success(units: UnitFiles) -> None:
     """PixlOne/logiops#84: the unit sends SIGHUP, which the program does not handle."""
     units.run("clusterware-b", SLEEP + _SEND_HUP)
 
@@ -183,7 +183,7 @@ def test_a_reload_was_a_success_and_ended_the_daemon(units: UnitFiles) -> None:
     assert (status in (1, 3), result["status"]) == (True, "down")
 
 
-def test_a_failed_reload_ended_with_success(units: UnitFiles) -> None:
+def test_a_failed_reload_is_reported_as_failed(units: UnitFiles) -> None:
     """The service runs on with the settings that it had."""
     units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sh -c 'exit 7'")
 

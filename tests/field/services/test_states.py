@@ -91,7 +91,7 @@ def test_the_unused_etcd_of_a_single_head_is_not_counted(units: UnitFiles) -> No
     assert "1 of 1 up" in ctl(units, "--all-heads", "status").stdout
 
 
-def test_a_one_shot_that_had_done_its_work_was_an_alert(units: UnitFiles) -> None:
+def test_a_one_shot_that_has_done_its_work_is_no_finding(units: UnitFiles) -> None:
     """It is enabled and inactive, and everything is as it should be."""
     units.run("clusterware-once", "Type=oneshot\nExecStart=/bin/true")
     units.wait("clusterware-once", "inactive")
@@ -129,7 +129,9 @@ def test_a_service_that_is_not_ready_yet_is_starting(units: UnitFiles) -> None:
     ("kind", "settings"),
     [("socket", "ListenDatagram=127.0.0.1:69"), ("timer", "OnCalendar=yearly"), ("path", "PathExists=/run/never")],
 )
-def test_the_unit_that_starts_a_service_is_down(units: UnitFiles, kind: str, settings: str) -> None:
+def test_a_service_is_stopped_or_failed_with_the_unit_that_starts_it(
+    units: UnitFiles, kind: str, settings: str
+) -> None:
     name = units.add(f"clusterware-by{kind}", install="", load=False)
     trigger = f"{name}.{kind}"
     units.head.write(
@@ -150,7 +152,7 @@ def test_the_unit_that_starts_a_service_is_down(units: UnitFiles, kind: str, set
     wait_state(units, name, "idle")
 
 
-def test_a_socket_that_starts_instances_has_failed(units: UnitFiles) -> None:
+def test_a_failed_socket_that_starts_instances_is_a_finding(units: UnitFiles) -> None:
     units.add("clusterware-tftp@", install="", load=False)
     units.add("clusterware-tftp.socket", "[Socket]\nListenStream=/run/a/tftp\nAccept=yes\nExecStartPre=test -e /run/ok")
     units.head.systemctl("enable", "--now", "clusterware-tftp.socket", check=False)
@@ -162,7 +164,7 @@ def test_a_socket_that_starts_instances_has_failed(units: UnitFiles) -> None:
     wait_for(lambda: units.finding("clusterware-tftp.socket") is None, "the finding to go")
 
 
-def test_the_daemon_of_an_init_script_has_died(units: UnitFiles) -> None:
+def test_an_init_script_whose_daemon_has_died_has_no_process(units: UnitFiles) -> None:
     scripts = {"clusterware-old": "sleep infinity &", "clusterware-modules": "true"}
     for name, start in scripts.items():
         units.head.write(f"/etc/init.d/{name}", _SCRIPT.format(name=name, start=start), 0o755)
@@ -189,7 +191,7 @@ def test_the_daemon_of_an_init_script_has_died(units: UnitFiles) -> None:
 
 
 @pytest.mark.parametrize("damage", ["echo ExecStart=a/b >>", "rm", "ln -sf /dev/null"])
-def test_the_unit_file_of_a_running_service_no_longer_loads(units: UnitFiles, damage: str) -> None:
+def test_a_running_service_whose_unit_file_no_longer_loads_gets_a_warning(units: UnitFiles, damage: str) -> None:
     units.add("clusterware-edited", install="")
     units.head.systemctl("start", "clusterware-edited")
 
@@ -199,7 +201,7 @@ def test_the_unit_file_of_a_running_service_no_longer_loads(units: UnitFiles, da
     assert ("will not start again" in row["reason"], row["possible_actions"]) == (True, ["stop"])
 
 
-def test_a_service_was_installed_after_the_setup(units: UnitFiles) -> None:
+def test_the_advice_starts_a_service_that_was_installed_after_the_setup(units: UnitFiles) -> None:
     """As chrony on Debian: the configuration has its alias, and polkit gets its primary name."""
     units.add("timekeeper", install=f"{INSTALL}Alias=timed.service\n")
     units.head.systemctl("enable", "timekeeper")
@@ -239,7 +241,7 @@ def test_a_one_shot_that_systemd_has_unloaded_has_finished(units: UnitFiles) -> 
         wait_state(units, "clusterware-once", "finished")
 
 
-def test_a_unit_that_the_service_requires_is_masked(units: UnitFiles) -> None:
+def test_a_masked_requirement_is_named_and_the_advice_unmasks_it(units: UnitFiles) -> None:
     units.head.write("/usr/lib/systemd/system/needed.service", f"[Service]\n{SLEEP}")
     units.run("clusterware-needs", unit="Requires=needed.service")
     units.head.systemctl("mask", "needed")
@@ -253,7 +255,7 @@ def test_a_unit_that_the_service_requires_is_masked(units: UnitFiles) -> None:
     wait_state(units, "clusterware-needs", "ready")
 
 
-def test_a_service_waits_for_its_restart_by_systemd(units: UnitFiles) -> None:
+def test_a_service_that_waits_for_its_restart_by_systemd_is_crashing(units: UnitFiles) -> None:
     units.run("clusterware-loop", "ExecStart=/bin/sh -c 'echo no lease file; exit 2'\nRestart=always\nRestartSec=1h")
 
     wait_state(units, "clusterware-loop", "crashing", "failed")
@@ -270,7 +272,7 @@ def test_a_start_that_ends_a_wait_for_a_restart_is_watched(units: UnitFiles) -> 
     assert (start.returncode in (1, 3), json.loads(start.stdout)[0]["changed"]) == (True, True)
 
 
-def test_a_service_is_down_because_a_required_one_has_failed(units: UnitFiles) -> None:
+def test_a_failed_requirement_is_the_reason_why_a_service_is_down(units: UnitFiles) -> None:
     units.add("clusterware-base", "Type=notify\nExecStart=/bin/false", install="")
     units.add("clusterware-top", unit="Requires=clusterware-base.service\nAfter=clusterware-base.service")
 
@@ -288,7 +290,7 @@ def test_an_action_that_runs_no_program_does_not_point_to_the_journal(units: Uni
         assert (done.returncode, "services logs" in done.stdout) == (1, False), done.stdout
 
 
-def test_a_service_was_reloading_for_ever(units: UnitFiles) -> None:
+def test_a_reload_that_never_ends_is_a_finding(units: UnitFiles) -> None:
     """systemd/systemd#37515: it announces a reload and never its end. systemd's time limit changes nothing."""
     script = 'trap "systemd-notify RELOADING=1" HUP; systemd-notify --ready; while :; do sleep 0.1; done'
     units.run(
@@ -301,7 +303,7 @@ def test_a_service_was_reloading_for_ever(units: UnitFiles) -> None:
     follow_advice(units, "clusterware-c", "reload has not ended")
 
 
-def test_a_frozen_service_was_well(units: UnitFiles) -> None:
+def test_a_frozen_service_is_unhealthy(units: UnitFiles) -> None:
     """systemd/systemd#38517: a frozen unit does no work, and stays active. Only its FreezerState tells."""
     units.run("clusterware-e")
 
@@ -315,7 +317,7 @@ def test_a_frozen_service_was_well(units: UnitFiles) -> None:
     assert units.finding("clusterware-e") is None
 
 
-def test_tftp_was_dead_a_while_after_its_start(units: UnitFiles) -> None:
+def test_a_socket_activated_service_that_has_exited_is_idle(units: UnitFiles) -> None:
     """warewulf/warewulf#684: it ends when it has no work, and its socket starts it again. That is no fault."""
     add_tftp(units, "clusterware-i", "ExecStart=/bin/sleep 0.3")
 
@@ -326,7 +328,7 @@ def test_tftp_was_dead_a_while_after_its_start(units: UnitFiles) -> None:
     assert (status, details["service"]["state"], units.finding("clusterware-i")) == (3, "idle", None)
 
 
-def test_services_counted_as_down_while_systemd_reexecuted(units: UnitFiles) -> None:
+def test_services_stay_up_while_systemd_reexecutes(units: UnitFiles) -> None:
     """ClusterLabs/pacemaker#3880: a missing reply was an error, and healthy services were restarted."""
     units.run("clusterware-x")
     pid = units.head.show("clusterware-x", "MainPID")
@@ -344,7 +346,7 @@ def test_services_counted_as_down_while_systemd_reexecuted(units: UnitFiles) -> 
     assert units.head.show("clusterware-x", "MainPID") == pid
 
 
-def test_a_reload_counted_as_a_failure(units: UnitFiles) -> None:
+def test_a_reloading_service_is_up(units: UnitFiles) -> None:
     """ClusterLabs/pacemaker#1191: a service that reloads its configuration is up."""
     units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sleep infinity")
     units.head.systemctl("reload", "--no-block", "clusterware-x")
@@ -354,7 +356,7 @@ def test_a_reload_counted_as_a_failure(units: UnitFiles) -> None:
     assert units.finding("clusterware-x") is None
 
 
-def test_a_service_that_ended_with_success_was_missed_by_nobody(units: UnitFiles) -> None:
+def test_an_enabled_service_that_exits_with_success_is_a_finding(units: UnitFiles) -> None:
     """kirodotdev/KiroCrew#7986: exit status 0 is no failure for systemd; an enabled service is down all the same."""
     units.run("clusterware-x", "ExecStart=/bin/sleep 0.5")
     units.wait("clusterware-x", "inactive")
@@ -362,7 +364,7 @@ def test_a_service_that_ended_with_success_was_missed_by_nobody(units: UnitFiles
     units.wait_finding("clusterware-x", "enabled and down")
 
 
-def test_maintenance_raised_an_alert(units: UnitFiles) -> None:
+def test_a_paused_service_raises_no_alert(units: UnitFiles) -> None:
     """SUSE/ha-sap-terraform-deployments#791: a service that is stopped for maintenance pages somebody."""
     units.run("clusterware-x")
     units.wait_seen_up("clusterware-x")
@@ -380,7 +382,7 @@ def test_maintenance_raised_an_alert(units: UnitFiles) -> None:
     assert float(should_run()) == 1
 
 
-def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units: UnitFiles) -> None:
+def test_a_service_that_systemd_skips_to_break_a_cycle_is_a_finding(heads: Heads, units: UnitFiles) -> None:
     """systemd/systemd#35642: it is enabled, down, and its journal is empty: the status says where to look."""
     units.add("clusterware-x", unit="After=clusterware-y.service")
     units.add("clusterware-y", unit="After=clusterware-x.service")
@@ -396,7 +398,7 @@ def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units:
     assert "systemd has not tried to start it since boot" in entry
 
 
-def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:
+def test_logs_with_lines_and_since_show_the_newest_lines(units: UnitFiles) -> None:
     """Old versions of journalctl count --lines from --since."""
     head = units.head
     units.run("clusterware-count", "ExecStart=/bin/sh -c 'seq 5; exec sleep infinity'")
@@ -416,7 +418,7 @@ def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:
     assert read("logs", "-n", "1", "--since", "1h") != read("logs", "--since", "1h")[:1]
 
 
-def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
+def test_the_advice_quotes_a_name_with_a_backslash(units: UnitFiles) -> None:
     r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
     name = r"clusterware-a\x2db"
     units.add(name, "ExecStart=/bin/sh -c 'echo error: no peer; sleep 0.3; exit 1'", load=False)
@@ -429,7 +431,7 @@ def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     assert name in entry["todo"].replace(f"'{name}", "") or entry["todo"].count(name) == entry["todo"].count(f"'{name}")
 
 
-def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
+def test_a_service_whose_start_is_queued_is_starting(units: UnitFiles) -> None:
     """At boot a start can be queued for minutes, behind a network or a disk."""
     units.add("clusterware-slow", "Type=oneshot\nExecStart=/bin/sleep infinity\nTimeoutStartSec=infinity", install="")
     units.add("clusterware-x", unit="After=clusterware-slow.service", load=False)
@@ -443,7 +445,7 @@ def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
 @pytest.mark.parametrize(
     "service", [f"ExecStart=/bin/false\n{LOOP}", f"Type=notify\nTimeoutStartSec=300ms\n{SLEEP}{LOOP}"]
 )
-def test_everything_was_well_while_a_service_was_restarted_for_ever(units: UnitFiles, service: str) -> None:
+def test_a_service_that_systemd_restarts_for_ever_is_a_finding(units: UnitFiles, service: str) -> None:
     """systemd never gives up on it, so it is never failed: the number of restarts tells."""
     units.add("clusterware-x", service, NO_LIMIT, load=False)
     units.head.systemctl("enable", "clusterware-x")

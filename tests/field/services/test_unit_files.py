@@ -23,7 +23,7 @@ def head(heads: Heads) -> Iterator[Head]:
     heads.shut_down(one)
 
 
-def test_a_new_service_was_no_service_for_a_moment(units: UnitFiles) -> None:
+def test_a_new_service_can_be_started_at_once(units: UnitFiles) -> None:
     """systemd knows a unit from the moment that its file is there."""
     for number in range(5):
         name = units.add(f"clusterware-new{number}")
@@ -31,7 +31,7 @@ def test_a_new_service_was_no_service_for_a_moment(units: UnitFiles) -> None:
         assert units.state(name) == "active"
 
 
-def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> None:
+def test_a_restart_says_that_the_unit_has_changed_on_disk(units: UnitFiles) -> None:
     """A drop-in counts only after a daemon-reload."""
     units.run("clusterware-x")
     units.head.write(f"{UNITS}/clusterware-x.service.d/a.conf", "[Service]\nEnvironment=A=1\n")
@@ -44,7 +44,7 @@ def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> 
     assert units.result("restart", "clusterware-x")["detail"] is None
 
 
-def test_every_service_needed_a_daemon_reload(units: UnitFiles) -> None:
+def test_a_failed_disable_of_another_unit_causes_no_advice_to_reload(units: UnitFiles) -> None:
     """systemd/systemd#32959: after a failed `disable` of a unit that does not exist."""
     units.run("clusterware-x")
     units.head.systemctl("disable", "clusterware-nowhere", check=False)
@@ -52,7 +52,7 @@ def test_every_service_needed_a_daemon_reload(units: UnitFiles) -> None:
     assert units.result("restart", "clusterware-x")["detail"] is None
 
 
-def test_an_instance_that_was_stopped_could_not_be_started(units: UnitFiles) -> None:
+def test_a_stopped_instance_can_be_started_again(units: UnitFiles) -> None:
     """systemd forgets an instance that does not run; its template is still there."""
     units.add("clusterware-worker@")
     units.names.append("clusterware-worker@3.service")
@@ -66,7 +66,7 @@ def test_an_instance_that_was_stopped_could_not_be_started(units: UnitFiles) -> 
     assert units.act("start", "clusterware-worker@").status == 422
 
 
-def test_an_instance_had_lost_its_template(units: UnitFiles) -> None:
+def test_an_instance_without_its_template_can_be_stopped_and_disabled(units: UnitFiles) -> None:
     """systemd/systemd#4995."""
     units.add("clusterware-v@")
     units.head.systemctl("enable", "--now", name := "clusterware-v@site")
@@ -77,7 +77,7 @@ def test_an_instance_had_lost_its_template(units: UnitFiles) -> None:
     assert not units.head.path(f"{UNITS}/multi-user.target.wants/{name}.service").is_symlink()
 
 
-def test_a_service_could_not_be_enabled_by_its_alias(units: UnitFiles) -> None:
+def test_a_service_can_be_enabled_by_its_alias(units: UnitFiles) -> None:
     """systemd/systemd#7874: "Refusing to operate on alias name", although `start` takes it."""
     units.add("clusterware-maria", install="[Install]\nWantedBy=multi-user.target\nAlias=clusterware-my.service\n")
     units.head.systemctl("enable", "clusterware-maria")
@@ -87,7 +87,7 @@ def test_a_service_could_not_be_enabled_by_its_alias(units: UnitFiles) -> None:
     assert units.result("enable", "clusterware-my")["result"] == "done"
 
 
-def test_enabling_tftp_changed_nothing(units: UnitFiles) -> None:
+def test_enabling_an_indirect_service_reports_the_change_of_its_socket(units: UnitFiles) -> None:
     """ansible/ansible#46744: its unit file stays `indirect`. What changes is its socket."""
     add_tftp(units, "clusterware-f")
 
@@ -96,7 +96,7 @@ def test_enabling_tftp_changed_nothing(units: UnitFiles) -> None:
         assert units.head.systemctl("is-enabled", "clusterware-f.socket", check=False) == f"{action}d"
 
 
-def test_disable_removed_a_service_that_was_linked_from_elsewhere(units: UnitFiles) -> None:
+def test_disable_does_not_remove_a_linked_unit_file(units: UnitFiles) -> None:
     """`systemctl disable` removes the link too, and with it the service: refused, with a way that keeps it."""
     units.head.write("/opt/x/clusterware-linked.service", f"[Service]\n{SLEEP}\n{INSTALL}")
     units.names.append("clusterware-linked.service")
@@ -112,7 +112,7 @@ def test_disable_removed_a_service_that_was_linked_from_elsewhere(units: UnitFil
     assert units.result("enable", "clusterware-linked")["result"] == "done"
 
 
-def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
+def test_the_advice_for_a_runtime_mask_removes_it(units: UnitFiles) -> None:
     """`systemctl unmask` leaves a runtime mask in place."""
     units.names.append("clusterware-x.service")
     units.head.write("/usr/lib/systemd/system/clusterware-x.service", f"[Service]\n{SLEEP}\n{INSTALL}")
@@ -128,7 +128,7 @@ def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
         units.head.path("/usr/lib/systemd/system/clusterware-x.service").unlink()
 
 
-def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: UnitFiles) -> None:
+def test_disable_gives_the_command_that_removes_runtime_links(units: UnitFiles) -> None:
     """`systemctl disable` leaves runtime links in place: the command that removes them is told."""
     units.add("clusterware-x", load=False)
     units.head.systemctl("enable", "--runtime", "clusterware-x")
@@ -143,7 +143,7 @@ def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: Unit
 @pytest.mark.parametrize(
     "line", ["WantedBy=graphical.target", "RequiredBy=x.target", "Alias=other-x.service", "Also=clusterware-y.service"]
 )
-def test_enable_made_a_new_link_and_said_that_nothing_changed(units: UnitFiles, line: str) -> None:
+def test_enable_reports_a_new_link_as_a_change(units: UnitFiles, line: str) -> None:
     """ansible/ansible#16912."""
     units.add("clusterware-y", load=False)
     units.run("clusterware-x")
@@ -155,7 +155,7 @@ def test_enable_made_a_new_link_and_said_that_nothing_changed(units: UnitFiles, 
     assert [one["changed"] for one in results] == [True, False, True, False]
 
 
-def test_enable_could_not_make_an_alias_and_said_done(units: UnitFiles) -> None:
+def test_enable_fails_if_it_cannot_make_an_alias(units: UnitFiles) -> None:
     units.add("clusterware-y", load=False)
     units.add("clusterware-x", install=f"{INSTALL}\nAlias=clusterware-y.service\n")
 
@@ -165,7 +165,7 @@ def test_enable_could_not_make_an_alias_and_said_done(units: UnitFiles) -> None:
 
 
 @pytest.mark.parametrize("mask", [("mask",), ("mask", "--runtime")])
-def test_disable_left_a_masked_service_enabled_and_said_done(units: UnitFiles, mask: tuple[str, ...]) -> None:
+def test_disable_fails_if_a_masked_service_stays_enabled(units: UnitFiles, mask: tuple[str, ...]) -> None:
     path = units.head.write("/usr/lib/systemd/system/clusterware-m.service", f"[Service]\n{SLEEP}\n{INSTALL}")
     units.head.systemctl("enable", "clusterware-m")
     units.head.systemctl(*mask, "clusterware-m")
@@ -183,7 +183,7 @@ def test_disable_left_a_masked_service_enabled_and_said_done(units: UnitFiles, m
     assert state == "disabled"
 
 
-def test_disable_left_the_socket_enabled_until_the_next_boot_and_said_done(units: UnitFiles) -> None:
+def test_disable_fails_if_the_socket_keeps_a_runtime_link(units: UnitFiles) -> None:
     units.add("clusterware-x.socket", "[Socket]\nListenStream=/run/x", install="[Install]\nWantedBy=sockets.target")
     units.add("clusterware-x", install="[Install]\nAlso=clusterware-x.socket\n", load=False)
     units.head.systemctl("enable", "--runtime", "clusterware-x")
@@ -195,7 +195,7 @@ def test_disable_left_the_socket_enabled_until_the_next_boot_and_said_done(units
     assert units.result("disable", "clusterware-x")["result"] == "done"
 
 
-def test_a_disabled_service_still_started_at_boot(units: UnitFiles) -> None:
+def test_disable_names_the_target_that_still_starts_the_service(units: UnitFiles) -> None:
     """A package can enable a unit below /usr, where `disable` removes nothing."""
     units.run("clusterware-x")
     link = units.head.path("/usr/lib/systemd/system/multi-user.target.wants/clusterware-x.service")

@@ -12,7 +12,7 @@ from tests.support.heads.head import CONFIG, wait_for
 pytestmark = pytest.mark.release
 
 
-def test_the_database_is_dead_behind_the_unit_that_groups_its_instances(head: Head) -> None:
+def test_a_dead_part_of_a_group_is_a_finding(head: Head) -> None:
     with unit_files(head) as units:
         group = units.run("clusterware-group", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
         part = units.add("database", SLEEP, f"PartOf={group}.service")
@@ -30,7 +30,7 @@ def test_the_database_is_dead_behind_the_unit_that_groups_its_instances(head: He
         wait_for(lambda: not units.finding(group), "the reset to end the finding")
 
 
-def test_a_daemon_stays_down_because_its_configuration_came_late(head: Head) -> None:
+def test_a_daemon_that_was_skipped_for_a_late_configuration_is_a_finding(head: Head) -> None:
     with unit_files(head) as units:
         head.write("/run/late.conf", "")
         name = units.run("clusterware-late", SLEEP, "ConditionPathExists=/run/late.conf\nConditionPathExists=/etc")

@@ -1,4 +1,4 @@
-"""systemd fails before it runs a program of ours. `doctor` named no file, and recommended another start."""
+"""`setup` and `doctor` name the step and the file if systemd fails before it runs the agent or etcd."""
 
 import json
 
@@ -49,7 +49,7 @@ def test_setup_names_the_step_and_its_files(head, path, text, step, named):
     assert "all well" in head.run(*[step["command"] for step in finding["steps"] if step["command"]][-1]).stdout
 
 
-def test_the_store_and_the_boot_directory_are_symbolic_links(head):
+def test_the_store_and_the_boot_directory_can_be_symbolic_links(head):
     head.run("sh", "-c", "mkdir -p /srv/disk/files /srv/disk/sets && ln -s disk/files disk/sets /srv")
     head.write(CONFIG, "[files]\nroot = /srv/files\n[boot]\ndirectory = /srv/sets\n")
 

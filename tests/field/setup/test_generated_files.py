@@ -26,7 +26,7 @@ def assert_removes_a_file(head, store):
     assert not head.path(f"{store}/old.iso").exists()
 
 
-def test_the_group_of_the_store_is_from_active_directory(head):
+def test_the_group_of_the_store_can_be_from_active_directory(head):
     """The agent failed with 216/GROUP. While the group had no name, nothing said why it could not remove files."""
     head.run("sh", "-c", f"chgrp {GID} {head.store}; chmod 2770 {head.store}")
     assert f"the group {GID} of {head.store}, which has no name" in head.run("cw-headctl", "setup").stdout
@@ -37,7 +37,7 @@ def test_the_group_of_the_store_is_from_active_directory(head):
     assert_removes_a_file(head, head.store)
 
 
-def test_paths_and_addresses_with_characters_of_unit_files(head):
+def test_paths_and_addresses_can_have_the_special_characters_of_unit_files(head):
     odd = "/srv/a \"b\" 'c' %n $HOME ${x}\\t:ü"
     head.run("sh", "-c", 'mkdir "$0" && mount -t tmpfs -o mode=755 odd "$0"', odd)
     head.run("sh", "-c", 'cp /etc/ssh/ssh_host_ed25519_key "$0/key"', odd)

@@ -1,4 +1,4 @@
-"""The first hour of a new administrator, on a head without the platform."""
+"""`cw-headctl setup` and changes of the configuration, on a new head without the platform."""
 
 from __future__ import annotations
 
@@ -223,7 +223,7 @@ def test_setup_explains_or_applies_an_unusual_configuration(head: Head, change: 
     assert "all well" in head.run("cw-headctl", "setup").stdout
 
 
-def test_ssh_host_keys_are_made_after_the_start(head: Head) -> None:
+def test_doctor_reports_an_ssh_host_key_that_was_made_after_the_start(head: Head) -> None:
     """The agent gets the key only at its start."""
     head.run("sh", "-ec", f"rm /etc/ssh/ssh_host_ed25519_key*; {RESTART}; ssh-keygen -A")
     assert "changed since the agent started" in head.run("cw-headctl", "doctor", check=False).stdout

@@ -1,4 +1,4 @@
-"""Backups fill the disk of the state directory. `clean` refused: it writes a backup first."""
+"""Backups, `clean`, restores and upgrades work when backups have filled the disk of the state directory."""
 
 from __future__ import annotations
 
