@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -19,6 +19,7 @@ CERTIFICATE_ERRORS = (
 )
 """The exceptions of the cryptography library for invalid certificates and keys."""
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+_PEM_WITH_NEWLINE = re.compile(rf"{_PEM.pattern}(?:\r?\n)?", re.DOTALL)
 
 
 def load_certificate(pem: bytes) -> x509.Certificate:
@@ -39,6 +40,16 @@ def parse_cas(ca_pem: str) -> list[x509.Certificate]:
         except CERTIFICATE_ERRORS:
             continue
     return cas
+
+
+def remove_cas(ca_pem: str, cas: Sequence[x509.Certificate]) -> str:
+    """Return a PEM text without these CAs. The rest stays byte for byte, such as a site's CAs and comments."""
+    return _PEM_WITH_NEWLINE.sub(lambda block: "" if any(ca in cas for ca in parse_cas(block[0])) else block[0], ca_pem)
+
+
+def prepend_cas(ca_pem: str, cas: Sequence[x509.Certificate]) -> str:
+    """Return a PEM text that begins with these CAs, and has each of them once."""
+    return "".join(ca.public_bytes(Encoding.PEM).decode() for ca in cas) + remove_cas(ca_pem, cas)
 
 
 def select_trusted_cas(ca_pems: Iterable[tuple[str, str]]) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Which certificates in the heads' records TLS may trust."""
+"""Which certificates in the heads' records TLS may trust, and how a CA is added or removed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.tls.ca_certificates import select_trusted_cas
+from agent.tls.ca_certificates import prepend_cas, remove_cas, select_trusted_cas
 from tests.support.fakes.cluster_members import OTHER, PEER
 from tests.support.keys.pki import around_now, authority
 
@@ -43,3 +43,15 @@ def test_only_a_ca_that_may_sign_certificates_is_trusted(is_ca, may_sign, is_tru
 def test_a_ca_with_the_name_of_another_heads_ca_is_not_trusted(name: str) -> None:
     own = authority(f"clusterware {PEER}").pem
     assert select_trusted_cas([(PEER, own), (OTHER, authority(name).pem)]) == {own}
+
+
+def test_adding_and_removing_a_ca_leaves_the_other_text_unchanged() -> None:
+    old = authority()
+    new = authority()
+    site = "# The site's CA\n" + authority().pem.replace("\n", "\r\n")
+
+    both = prepend_cas(old.pem + site, [new.certificate])
+
+    assert both == new.pem + old.pem + site
+    assert prepend_cas(both, [new.certificate]) == both
+    assert remove_cas(both, [old.certificate]) == new.pem + site

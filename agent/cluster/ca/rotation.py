@@ -16,6 +16,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 
 import structlog
+from cryptography import x509
 
 from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
@@ -37,7 +38,7 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
-from agent.tls.ca_certificates import is_rotating, parse_cas
+from agent.tls.ca_certificates import is_rotating, parse_cas, prepend_cas, remove_cas
 from agent.tls.cluster_members import Head
 from agent.tls.peer_certificate import fingerprint
 
@@ -71,17 +72,19 @@ class CaRotation:
         self._disks = disks
         self._peers = peers
         self._database = database
-        self._cache = registry
+        self._registry = registry
         self._uid = registry.self_uid
         self._files = CaFiles(database.config.state.directory, self._uid)
         self._backups = backups
         self._restart = restart
         self._vote = vote
         self._interruptions = interruptions
-        self._steps: StepLog | None = None
+        self._steps = StepLog()
+        self._is_rotating = False
+        """True from the start of a rotation until it fails, or until the agent restarts."""
         self.changed = asyncio.Event()
         """Set when `reconcile` may have work."""
-        self._cache.on_change(lambda _members: self.changed.set())
+        self._registry.on_change(lambda _members: self.changed.set())
 
     async def state(self) -> CaState:
         """Return the CAs."""
@@ -93,13 +96,13 @@ class CaRotation:
             issuing,
             next(iter(_hashes(following)), None),
             next(iter(_hashes(former)), None),
-            {uid: _hashes(head.ca_pem) for uid, head in self._cache.members.heads.items()},
+            {uid: _hashes(head.ca_pem) for uid, head in self._registry.members.heads.items()},
             [issuing] if has_member else None,
         )
 
     async def progress(self) -> list[Step] | None:
         """Return the steps of the rotation in progress."""
-        if self._steps is not None:
+        if self._is_rotating:
             return self._steps.all
         return [Step(_LAST_STEP)] if await self._disks.state.attempt("read the CA", self._files.read_former) else None
 
@@ -109,7 +112,7 @@ class CaRotation:
 
     async def reconcile(self) -> Pause | None:
         """Continue a rotation after a restart, or after a commit without an answer. Raises Unavailable."""
-        if self._steps is not None:
+        if self._is_rotating:
             return None
         if await self._decided_next():
             try:
@@ -118,10 +121,10 @@ class CaRotation:
             except Conflict:
                 return Pause(RETRY_DELAY)
         elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
-            if self._steps is not None:  # A rotation has overtaken the reads, and its restart is still to come.
+            if self._is_rotating:  # A rotation has overtaken the reads, and its restart is still to come.
                 return None
             if self._database.records.problem is None and await self._is_member_back():
-                await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
+                await retry_on_stale_revision(lambda: self._write_cas(remove=parse_cas(former)))
                 await self._disks.state.run(self._files.forget_former)
             else:
                 return Pause(RETRY_DELAY)
@@ -131,7 +134,8 @@ class CaRotation:
         async with self._backups.exclusive(_WORK, _RUNNING) as claim:
             if await self.progress() is not None:  # Its last step comes after the restart.
                 raise Conflict(f"cannot {_WORK}: {_RUNNING}", code="busy")
-            self._steps = steps = StepLog()
+            self._is_rotating = True
+            steps = self._steps
             has_left = False
             try:
                 async with contextlib.AsyncExitStack() as turn:
@@ -143,11 +147,13 @@ class CaRotation:
                             has_left = True
                             await self._give_up_member()
                     with steps.record("publish the new CA"):
-                        await retry_on_stale_revision(lambda: self._write_cas(lambda cas: new + cas.replace(new, "")))
+                        await retry_on_stale_revision(lambda: self._write_cas(add=parse_cas(new)))
                 with steps.record("use the new CA"):
                     await self._switch(claim)
             except AgentError as err:
-                err.data, self._steps = {"steps": steps.all}, None
+                err.data = {"steps": steps.all}
+                self._is_rotating = False
+                self._steps = StepLog()
                 if has_left:
                     claim.keep()
                     self._restart()  # Then the head takes a member again.
@@ -172,7 +178,7 @@ class CaRotation:
     async def _switch(self, claim: Claim) -> None:
         former = self._database.identity().ca_pem
         await self._disks.state.run(self._files.switch, former)
-        self._steps = self._steps or StepLog()  # `reconcile` must not drop the former CA before the restart.
+        self._is_rotating = True  # `reconcile` must not drop the former CA before the restart.
         claim.keep()
         log.warning("Head CA rotated", former=_hashes(former)[0], audit=1)
         self._restart()
@@ -180,12 +186,12 @@ class CaRotation:
     async def _decided_next(self) -> str | None:
         """Return the next CA if this head's record has it."""
         following = await self._disks.state.attempt("read the CA", self._files.read_next)
-        own = self._cache.members.heads.get(self._uid) if following else None
+        own = self._registry.members.heads.get(self._uid) if following else None
         return following if following and own and following in (own.ca_pem or "") else None
 
     async def _check_cluster(self) -> None:
         """Raise unless the cluster can do without this head for a moment, and all heads can follow."""
-        if problem := self._cache.problem or self._database.records.problem:
+        if problem := self._registry.problem or self._database.records.problem:
             raise Unavailable(Message("cannot rotate the CA: {}", problem))
         if await self._disks.state.attempt("read the membership", self._database.memberships.pending) is not None:
             raise Conflict("cannot rotate the CA: this head is joining or leaving a cluster", code="busy")
@@ -220,8 +226,8 @@ class CaRotation:
             names = ", ".join(sorted(others[uid].description or uid if uid in others else uid for uid in failing))
             raise Unavailable(
                 Message(
-                    "cannot rotate the CA: {} is down, not upgraded, or its member of the database is not ready. Try "
-                    "again when all heads are healthy: {}",
+                    "cannot rotate the CA: {} is down, not upgraded, or its etcd member is not ready. Try again "
+                    "when all heads are healthy: {}",
                     names,
                     ctl("status"),
                 ),
@@ -264,25 +270,30 @@ class CaRotation:
 
     def _other_heads(self) -> dict[str, Head]:
         """A head that was registered by hand has no agent of this cluster."""
-        return {uid: head for uid, head in self._cache.members.heads.items() if uid != self._uid and head.version}
+        return {uid: head for uid, head in self._registry.members.heads.items() if uid != self._uid and head.version}
 
-    async def _write_cas(self, change: Callable[[str], str]) -> None:
+    async def _write_cas(
+        self, *, add: Sequence[x509.Certificate] = (), remove: Sequence[x509.Certificate] = ()
+    ) -> None:
         """Change the CAs in this head's record. A CA is added only while no other head adds one."""
         heads = await self._database.records.list_records(Kind.HEAD)
         own = next((head for head in heads if head.uid == self._uid), None)
         if own is None:
             raise Unavailable("cannot rotate the CA: this head has no record")
-        before, current = own.body.get("ca_pem") or "", self._database.identity().ca_pem
-        after = change(before)
-        body = {**own.body, "ca_pem": after if current in after else current + after}
+        before = own.body.get("ca_pem") or ""
+        after = prepend_cas(remove_cas(before, remove), add)
+        current = self._database.identity().ca_pem
+        if current not in after:  # The registry, also of earlier releases, looks for this exact text.
+            after = prepend_cas(after, parse_cas(current))
+        body = {**own.body, "ca_pem": after}
         others = []
-        if len(after) > len(before):
+        if any(ca not in parse_cas(before) for ca in add):
             self._check_no_other_rotation(heads)
             others = [build_put(HEADS, one.uid, one.body, one.revision) for one in heads if one.body.get("version")]
         puts = {put.uid: put for put in (*others, build_put(HEADS, own.uid, body, own.revision))}
         revision = await self._database.records.commit(*puts.values())
         audit_log.log_changed(own, Record(Kind.HEAD, own.uid, revision, body))
-        await self._cache.load()
+        await self._registry.load()
 
 
 def _hashes(ca_pem: str | None) -> list[str]:
