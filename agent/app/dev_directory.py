@@ -25,8 +25,8 @@ from agent.base.text.forms import FormError
 from agent.cluster.etcd_member.settings import SETTINGS_FILE
 from agent.config import Config, ConfigError, ini, load
 from agent.config.editor import set_key
-from agent.config.loader import saved_uid
 from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER
+from agent.config.saved_uid import saved_uid
 
 SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"
 _OWN_NAMES = frozenset((DEV_MARKER, DEV_CONFIG, DEV_LOG, SOCKET, STORE, STATE, SSH_KEY))

@@ -1,6 +1,7 @@
 """The configuration: typed, immutable sections, loaded from INI files. An invalid file is refused."""
 
-from agent.config.loader import CONFIG_PATH, ConfigError, LiveConfig, changed_keys, load, reload
+from agent.config.loader import LiveConfig, changed_keys, load, reload
+from agent.config.parser import CONFIG_PATH, ConfigError
 from agent.config.read_permission import check_readable
 from agent.config.sections import (
     AccessConfig,

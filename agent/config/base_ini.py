@@ -6,13 +6,22 @@ import configparser
 import contextlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
+from typing import TypeVar
 
-from agent.base.text.forms import FormError
+from agent.base.text.forms import FormError, decode_text, normalize_uid
 from agent.config.ini import clean_value, split_lines
-from agent.config.values import DOTTED_KEY
+from agent.config.parser import URL_CREDENTIALS, ConfigError, parse_value
+from agent.config.saved_uid import saved_uid
+from agent.config.sections import FilesConfig
+from agent.config.values import DOTTED_KEY, PATH, UID, ValueType
+from agent.config.whole import Config
 
+T = TypeVar("T")
+
+ABSENT_CREDENTIAL = "# absent:"
+"""The start of the text that the unit sets for a missing credential file (SetCredential=)."""
 _NO_SECTION = "(no section)"
 _APP = re.compile(r"(?:app|application|composite?|pipeline|filter-app)(?::\s*(.*?)\s*)?")
 _NOT_THE_APP = ("filter:", "server:")
@@ -165,3 +174,68 @@ def _normalize_key(optionstr: str) -> str:
 
 def _has(parser: configparser.ConfigParser, section: str, key: str) -> bool:
     return parser.has_option(section, key) or parser.has_option(section, f"get {key}")
+
+
+def read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:
+    """Return base.ini if it can be read, whether it exists, and its path for messages."""
+    path = config.head.base_ini
+    credential = Path(env["CREDENTIALS_DIRECTORY"]) / "base.ini" if "CREDENTIALS_DIRECTORY" in env else None
+    source = credential if credential and credential.exists() else path
+    try:
+        text = decode_text(source.read_bytes())
+    except (OSError, UnicodeError) as err:
+        exists = not isinstance(err, FileNotFoundError | NotADirectoryError)
+        return None, exists, f"{path} (which cannot be read: {getattr(err, 'strerror', None) or 'not UTF-8'})"
+    if source == credential and text.startswith(ABSENT_CREDENTIAL):
+        return None, False, f"{path} (which did not exist when the service started)"
+    return BaseIni(path, text), True, str(path)
+
+
+def find_platform_stores(base: BaseIni | None, key: str, origin: str) -> tuple[list[Path], str]:
+    """Return the directories that can be the platform's store, or else why it can be any directory."""
+    try:
+        return (base.possible_stores(key, FilesConfig().root), "") if base else ([], origin)
+    except FormError as err:
+        return [], f"{origin} ({err})"
+
+
+def find_base_uid(base: BaseIni, config: Config, origin: str) -> str | None:
+    """Return the uid in base.ini. If PasteDeploy finds none: the only one, or that with which this head ran."""
+    key = config.head.base_ini_uid_key
+    written = {uid for uid in map(normalize_uid, base.in_any_line(key)) if re.fullmatch("[a-z0-9]{32}", uid)}
+    if len(written) > 1:
+        written &= {saved_uid(config.state.directory)}
+    other = next(iter(written), None)
+    try:
+        return _base_value(base.get, key, UID, origin) or other
+    except ConfigError:
+        if other:
+            return other
+        raise
+
+
+def find_base_root(base: BaseIni, key: str, origin: str) -> tuple[Path | None, str]:
+    """Return the store in base.ini. If that is ambiguous: the last path, with which version 0.2.0 ran, and why."""
+    try:
+        return _base_value(base.store, key, PATH, origin), ""
+    except ConfigError as err:
+        with contextlib.suppress(IndexError, ValueError):
+            return PATH.parse(base.in_any_line(key)[-1]), str(err)
+        raise
+
+
+def find_peer_url(base: BaseIni | None) -> str:
+    """Return `etcd.peer_url` without a user and a password, because GET /head/peerurl is public."""
+    try:
+        return URL_CREDENTIALS.sub("//", base.get("etcd.peer_url")) if base else ""
+    except FormError:
+        return ""
+
+
+def _base_value(read: Callable[[str], str], key: str, kind: ValueType[T], origin: str) -> T | None:
+    """Return a value of base.ini, or None if it has none. Raises ConfigError."""
+    try:
+        text = read(key)
+    except FormError as err:
+        raise ConfigError(f"{origin}: {key}: {err}") from None
+    return parse_value(kind, text, origin, key) if text else None

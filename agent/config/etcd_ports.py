@@ -18,7 +18,8 @@ from agent.base.host.addresses import has_listener
 from agent.base.text.advice import Message, command
 from agent.config import system_files
 from agent.config.auto_file import CLIENT_PORT
-from agent.config.loader import ConfigError, read_auto
+from agent.config.auto_reader import read_auto
+from agent.config.parser import ConfigError
 from agent.config.sections import EtcdConfig
 from agent.config.whole import Config
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from agent.base.text.advice import Message, command
 from agent.config.auto_file import AUTO_PATH
-from agent.config.loader import CONFIG_PATH, ConfigError
+from agent.config.parser import CONFIG_PATH, ConfigError
 
 _SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
 """The sandbox of the agent's unit hides these."""

@@ -19,7 +19,7 @@ from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, Worded, ctl
 from agent.config.auto_file import mark_foreign_backup
-from agent.config.loader import UID_FILE, saved_uid
+from agent.config.saved_uid import UID_FILE, saved_uid
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
 from agent.tls.certificate_authority import (
     CertificateAndKey,

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from agent.base.errors import Unavailable
 from agent.config import AuthConfig
-from agent.config.loader import ABSENT_CREDENTIAL
+from agent.config.base_ini import ABSENT_CREDENTIAL
 from agent.tls.key_checks import check_ssh_public
 
 CREDENTIAL_NAME = "ssh_host_key"

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.config.editor import set_key
-from agent.config.loader import ConfigError, load
+from agent.config.loader import load
+from agent.config.parser import ConfigError
 
 HEAD = f"[head]\nuid = {'a' * 32}\nbase_ini = /nowhere/base.ini\n"
 NAMES_OF_FILES = ["year=2024, memtest*", "year=2024 memtest*", "a=1/* b=2/*", "level=3/*", "files=old, x", "a=b # c"]

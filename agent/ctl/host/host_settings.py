@@ -16,8 +16,9 @@ from agent.base.host.addresses import has_listener
 from agent.base.host.names import SERVICE_UNIT
 from agent.config import Config, system_files
 from agent.config.auto_file import AUTO_BACKUP, CLIENT_PORT, HEAD_UID, SSH_KEY, AutoValues
+from agent.config.auto_reader import locate_auto
 from agent.config.etcd_ports import find_port_problem, read_member_ports
-from agent.config.loader import locate_auto, saved_uid
+from agent.config.saved_uid import saved_uid
 from agent.ctl.display.output import print_warning
 from agent.ctl.host.host_checks import ssh_key_problem
 

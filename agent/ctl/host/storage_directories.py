@@ -16,8 +16,8 @@ from agent.base.text.formatting import join_some
 from agent.boot.layout import list_directory
 from agent.config import Config, StateConfig
 from agent.config.auto_file import HEAD_UID
-from agent.config.loader import saved_uid
 from agent.config.read_permission import closed_parent, sandbox_problem
+from agent.config.saved_uid import saved_uid
 from agent.config.system_files import AGENT_USER
 from agent.ctl.display.errors import CliError
 

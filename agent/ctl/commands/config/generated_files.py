@@ -18,7 +18,8 @@ from agent.base.text.advice import Command, Message, ctl, systemctl
 from agent.base.text.forms import FormError
 from agent.config import Config, ConfigError, system_files
 from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, IGNORE_BACKUP_MARK, AutoValues, render_auto
-from agent.config.loader import find_auto_keys, read_auto, read_text
+from agent.config.auto_reader import find_auto_keys, read_auto
+from agent.config.parser import read_text
 from agent.ctl.display.errors import CliError, after_changes
 from agent.ctl.host import pip_setup, storage_directories
 from agent.ctl.host.applied_config import primary_unit_names

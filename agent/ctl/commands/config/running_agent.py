@@ -14,7 +14,7 @@ from agent import __version__
 from agent.app.wire import SHOW_CONFIG
 from agent.base.text.advice import Command, Message
 from agent.config import Config, ConfigError, system_files
-from agent.config.loader import read_auto
+from agent.config.auto_reader import read_auto
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.shared.findings import request_report

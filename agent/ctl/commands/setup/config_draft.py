@@ -13,7 +13,9 @@ from agent.config import Config, ConfigError, load, system_files
 from agent.config.auto_file import AUTO_PATH, HEAD_UID, AutoValues
 from agent.config.description import Setting, describe
 from agent.config.editor import set_key
-from agent.config.loader import UidMissing, read_text, saved_uid
+from agent.config.loader import UidMissing
+from agent.config.parser import read_text
+from agent.config.saved_uid import saved_uid
 from agent.config.sections import keys
 from agent.config.template import template
 from agent.ctl.commands.config.running_agent import find_values_in_use

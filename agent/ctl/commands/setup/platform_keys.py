@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from agent.base.text.forms import FormError, normalize_uid
 from agent.config import Config
+from agent.config.base_ini import read_base_ini
 from agent.config.editor import set_key
-from agent.config.loader import read_base_ini
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.interaction import prompt
 from agent.ctl.display.output import eprint

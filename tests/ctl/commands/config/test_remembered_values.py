@@ -8,7 +8,7 @@ import pytest
 
 from agent.config import CONFIG_PATH, StateConfig
 from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH
-from agent.config.loader import UID_FILE
+from agent.config.saved_uid import UID_FILE
 from tests.ctl.commands.setup.test_setup_on_disk import configure, copy_package_data, run_in, write
 from tests.support.ctl.running import ONE, TWO
 

@@ -14,7 +14,7 @@ import pytest
 from agent.base.host.installation import DATA
 from agent.base.text.advice import Message
 from agent.config import StateConfig
-from agent.config.loader import UID_FILE
+from agent.config.saved_uid import UID_FILE
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT, restart_command
 from agent.ctl.host import pip_files
 from agent.doctor.finding import THIS_HEAD, Cause, warning
