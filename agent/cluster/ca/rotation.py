@@ -259,7 +259,7 @@ class CaRotation:
             raise Unavailable("cannot rotate the CA: the other head has not taken over the database. Try again")
 
     async def _is_member_back(self) -> bool:
-        """One of two heads has given up its member, and must have a new one."""
+        """One of two heads has removed its etcd member, and must have a new one."""
         if self._database.etcd is None:
             return True
         with contextlib.suppress(Unavailable):
