@@ -227,11 +227,11 @@ def check_quorum(store: RecordStore, work: str) -> None:
     if not store.has_quorum:
         raise Unavailable(
             Message(
-                "cannot {}: the database has no quorum, and the records are {} s old. Start the heads that are "
-                "down. If they will not come back: {}",
+                "cannot {}: the database has no quorum, and the records are {} s old. To see why, and what to do, "
+                "run: {}",
                 work,
                 f"{store.staleness:.0f}",
-                ctl("database", "recover", root=True),
+                ctl("status"),
             ),
             code="no-quorum",
         )
