@@ -42,7 +42,8 @@ help:
 	@echo
 	@echo 'For maintainers (see CONTRIBUTING.md):'
 	@echo 'make test-release  the slow tests: clusters, packages, upgrades, a browser (ETCD=/path: with that etcd)'
-	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
+	@echo 'make test-rare     the slow tests for which CI has no time: rare faults, older releases, further variants'
+	@echo 'make test-without-root  as root: the quick tests as an ordinary user, on a minimal Debian 13'
 	@echo 'make test-vm       one head in QEMU, with SELinux enforcing and firewalld (POLICY=/path: with that policy)'
 	@echo 'make test-against-release COMMIT=...  the black-box tests of that release, against these programs (TESTS=)'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
@@ -101,8 +102,8 @@ build/lib/installed: packaging/locks/agent.lock packaging/scripts/fetch-librarie
 	@touch $@
 
 # Only the tests of a release need Cockpit, a browser, and what a node boots with.
-test-release test-against-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
-test-release test-against-release: build/units/postfix build/units/postgresql-common build/keepalived
+test-release test-rare test-against-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
+test-release test-rare test-against-release: build/units/postfix build/units/postgresql-common build/keepalived
 .venv/release: packaging/locks/release.lock | .venv/installed release-packages
 	@$(pip_install) --requirement packaging/locks/release.lock
 	@touch $@
@@ -243,7 +244,8 @@ test-release: setup
 	@$(pytest) $(parallel) --hypothesis-seed=0 -m '(release or hypothesis) and not (alone or patient or rare)'
 
 # CI leaves these out, to stay well within its time limit.
-test-rare: setup .venv/release build/debian-13
+test-rare: setup
+	@$(python) -m compileall -q -j 0 agent build/lib
 	@$(pytest) $(parallel) -m rare
 
 # A step of a release, and not of CI: the machine is emulated, and needs a core for itself.
@@ -253,7 +255,7 @@ test-vm: quick-setup build/vm-debian man
 	$(say) 'A head with its own kernel, SELinux and firewalld'
 	@$(pytest) tests/vm/test_confined_head.py $(TESTS)
 
-test-patient test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
+test-patient test-rare test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
 test-patient test-against-release: build/api-tools/installed build/ansible/installed
 test-patient:
 	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
@@ -290,7 +292,7 @@ coverage: setup
 mutate: quick-setup build/mutation/installed
 	@tests/mutate '$(MODULES)' '$(TESTS)'
 
-# For CI: the quick tests once more, as an ordinary user.
+# A step of a release, and not of CI: the quick tests once more, as an ordinary user.
 ifeq ($(installs),)
 test-without-root: test
 else

@@ -9,7 +9,7 @@ import pytest
 from tests.support.heads import Heads
 from tests.support.heads.head import wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 UNIT = """\
 [Service]

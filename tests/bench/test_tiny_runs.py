@@ -9,7 +9,7 @@ from tests.bench.search.stores import REQUEST_STORES, STORES
 from tests.support.heads.layers import CHECKOUT
 from tests.support.machine.store_files import put
 
-pytestmark = [pytest.mark.release, pytest.mark.booted]
+pytestmark = [pytest.mark.release, pytest.mark.rare, pytest.mark.booted]
 
 FIGURE_COUNTS = {
     "boot": 1,

@@ -18,7 +18,12 @@ from tests.support.booted.qemu_node import (
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 
-pytestmark = [pytest.mark.release, pytest.mark.timeout(900), pytest.mark.programs("qemu-system-x86_64", "dnsmasq")]
+pytestmark = [
+    pytest.mark.release,
+    pytest.mark.rare,
+    pytest.mark.timeout(900),
+    pytest.mark.programs("qemu-system-x86_64", "dnsmasq"),
+]
 
 ODD_WORDS = r"""a;b c&&d e#f "g h" i\j 'k' -- --name -n $l é"""
 CMDLINE = f"console=ttyS0 quiet panic=-1 image=${{image-url}} {ODD_WORDS}"

@@ -129,6 +129,7 @@ def test_a_configuration_that_contradicts_the_membership_is_refused_with_the_way
     assert _store(formed) == "etcd"
 
 
+@pytest.mark.rare
 def test_a_long_log_is_read_in_a_unit_without_a_network_that_stops_with_the_agent(formed: Head) -> None:
     wal = f"{STATE}/current/etcd/*/member/wal/*.wal"
     assert formed.api("POST", "/repos", {"name": "long"}).status == 201
@@ -221,6 +222,7 @@ def _install_stand_in(head: Head, path: str, version: str) -> None:
     head.run("mv", f"{path}.new", path)
 
 
+@pytest.mark.rare
 def test_systemd_refuses_only_an_etcd_that_certainly_skips_a_version(fresh: Callable[..., Head]) -> None:
     head = fresh(state_size="768M")
     head.start_agent()

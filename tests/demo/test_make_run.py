@@ -45,6 +45,7 @@ def test_the_demo_shows_everything_on_booted_heads() -> None:
     assert_shows_all_jobs(output)
 
 
+@pytest.mark.rare
 def test_each_printed_command_works_in_a_cluster_of_booted_heads() -> None:
     """One head is switched off, reported, removed, and joins again. Another one leaves."""
     screen, outputs = try_make_run("HEADS=3")

@@ -41,6 +41,7 @@ def test_the_demo_sends_the_ten_requests_to_a_cluster() -> None:
 
 
 @pytest.mark.etcd
+@pytest.mark.rare
 def test_without_a_bus_the_demo_skips_the_services_and_can_print_whole_answers(tmp_path: Path) -> None:
     for program in Path("/usr/bin").iterdir():
         if program.name != "dbus-daemon":
@@ -67,6 +68,7 @@ def test_each_printed_command_works_on_one_head() -> None:
 
 
 @pytest.mark.root
+@pytest.mark.rare
 def test_each_printed_command_works_in_a_cluster_of_root_without_containers() -> None:
     screen, _ = try_make_run("HEADS=3", wrap=lambda *argv: ("setpriv", "--bounding-set=-sys_admin", *argv))
 

@@ -12,7 +12,7 @@ from tests.support.booted.shared_cluster import SLACK
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import Head, wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 Problems = dict[tuple[str, str], dict[str, Any]]
 

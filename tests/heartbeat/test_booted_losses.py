@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.heads.head import UNIT, wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 
 def advised_command(head, text):

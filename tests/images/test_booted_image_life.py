@@ -16,7 +16,7 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 MIB = 2**20
 SIZES = {"compute.squashfs": 24 * MIB, "compute-2.squashfs": 32 * MIB, "vmlinuz": 2 * MIB, "initrd.img": 3 * MIB}

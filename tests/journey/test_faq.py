@@ -65,6 +65,7 @@ def test_a_new_head_serves_the_backup_of_a_lost_one(fresh):
     wait_for(lambda: is_well(new), "a good status", SECONDS, 1)
 
 
+@pytest.mark.rare
 def test_a_renamed_head_stays_in_its_cluster():
     with Heads() as run:
         cluster = Cluster(run)
@@ -81,6 +82,7 @@ def test_a_renamed_head_stays_in_its_cluster():
 
 
 @pytest.mark.fetched("keepalived")
+@pytest.mark.rare
 def test_a_floating_address_serves_a_join_and_outlasts_a_power_failure():
     with Heads() as run:
         first, second, third = run.boot_all("head1", "head2", "head3")

@@ -11,7 +11,7 @@ from tests.support.documents import ROOT
 from tests.support.heads.cluster import ETCD, ETCD_PORT
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 SITE = "[files]\nroot = /srv/store"
 

@@ -57,6 +57,7 @@ def test_the_package_works_on_debian_13() -> None:
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.rare
 def test_an_upgrade_from_debian_12_to_13_keeps_the_agent() -> None:
     """The new release has another Python. Before the next boot the agent runs on it already."""
     with installed(12) as (heads, head):

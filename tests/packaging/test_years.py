@@ -24,7 +24,7 @@ from tests.support.booted.installing import (
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 KEY = "/etc/ssh/ssh_host_ed25519_key"
 CHROOT = """

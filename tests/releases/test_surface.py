@@ -102,6 +102,7 @@ def test_the_manual_lists_the_retired_names():
 
 
 @pytest.mark.release
+@pytest.mark.rare
 def test_a_renamed_name_of_each_part_is_noticed(tmp_path, today):
     for name in ("agent", "docs", "etc", "systemd", "packaging/prometheus"):
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))

@@ -7,7 +7,7 @@ import pytest
 from tests.support.heads.cluster import ETCD_PORT, Cluster
 from tests.support.heads.head import CONFIG
 
-pytestmark = [pytest.mark.release, pytest.mark.programs("gcc")]
+pytestmark = [pytest.mark.release, pytest.mark.rare, pytest.mark.programs("gcc")]
 
 # user.max_user_namespaces = 0 would apply to the whole machine, so a library gives the kernel's answer.
 NO_USER_NAMESPACES = """#define _GNU_SOURCE
