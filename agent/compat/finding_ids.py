@@ -10,6 +10,15 @@ from agent.doctor.finding import Finding
 _EXTRA_DETAIL = re.compile(r" ?\([^)]*\)|[:;].*", re.DOTALL)
 _AMOUNT = re.compile(r"\d[\w.%]*( [\w%]+)?")
 """A number and its unit."""
+_FORMER_WORDS = {
+    "cannot run an etcd member": "cannot hold the database",
+    "its etcd member is a learner": "its member has no vote",
+    "quorum of the etcd members": "quorum of the database's members",
+    "etcd member": "member of the database",
+    "waits to become an etcd voter": "waits for its vote in the database",
+    "within systemd's timeout": "within systemd's time limit",
+}
+"""The words of 0.3.0 for those of today. They are replaced in this order."""
 
 
 def compute_former_id(finding: Finding) -> str:
@@ -31,4 +40,7 @@ def _former_detail(finding: Finding) -> str:
         case "disk-read-only":
             return "the disk is read-only"
         case _:
-            return finding.detail
+            detail = finding.detail
+            for words, former in _FORMER_WORDS.items():
+                detail = detail.replace(words, former)
+            return detail

@@ -80,6 +80,12 @@ def member(uid, *, healthy=True, **fields):
 TWO_SILENT = [member("a"), member("b", healthy=False), member("c", healthy=False)]
 RELEASED = [
     ("517a77", "d77b19", check_dependency("systemd", "no connection to D-Bus")),
+    (
+        "1dd5dc",
+        "99f1af",
+        check_dependency("database member", "this head's etcd member does not answer: see its journal"),
+    ),
+    ("f33307", "99f1af", check_dependency("database member", "this head cannot run an etcd member: no etcd")),
     ("30b7ac", "c28785", check_journal(3)),
     ("988a4d", "98d064", check_configuration(["log.level"], [], [])),
     ("19c829", "159636", check_configuration([], ["files.root"], [])),

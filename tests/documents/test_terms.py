@@ -73,6 +73,7 @@ def read_texts(path: Path) -> Iterator[str]:
 def test_no_text_paraphrases_a_term() -> None:
     patterns = ("agent/**/*.py", "packaging/man/*.py", *SHIPPED)
     paths = [*DOCUMENTS, *(path for pattern in patterns for path in ROOT.glob(pattern))]
+    paths.remove(ROOT / "agent/compat/finding_ids.py")  # It hashes the former sentences, and shows none.
     found = [
         f"{path.relative_to(ROOT)}: {paraphrase}"
         for path in paths

@@ -236,7 +236,6 @@ async def test_the_lock_is_lost_without_a_quorum(heads: Heads) -> None:
         with pytest.raises(Unavailable) as refused:
             await heads.start(A).hold("clean the database").__aenter__()
         assert lost.value.code == refused.value.code == "no-quorum"
-        assert refused.value.reason.endswith("run: cw-headctl status")  # Only that knows whether heads are down.
         store.staleness = None
 
 

@@ -17,10 +17,12 @@ def store() -> InterleavedStore:
     return InterleavedStore(backend="etcd")
 
 
-async def test_without_a_quorum_the_refusal_names_the_recovery_and_no_former_holder(store: InterleavedStore) -> None:
+async def test_without_a_quorum_the_refusal_points_to_status_and_names_no_former_holder(
+    store: InterleavedStore,
+) -> None:
     await store.take_lock()
     await store.lose_quorum()
-    with pytest.raises(Unavailable, match="database recover"):
+    with pytest.raises(Unavailable, match="run: cw-headctl status"):
         await make_lock(store).acquire("clean")
 
 
