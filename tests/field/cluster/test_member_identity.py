@@ -219,10 +219,11 @@ def test_two_versions_of_etcd_work_together_until_all_are_upgraded(cluster: Clus
     """Debian 12 has 3.4, Debian 13 has 3.5. They work together. Once all members are new, no old one can come back."""
     old, new = Path("/usr/bin/etcd"), Path("build/etcd-3.5")
 
-    def install(head: Head, program: Path) -> None:
+    def install(head: Head, program: Path, *, is_usable: bool = True) -> None:
         head.write("/usr/bin/etcd.new", program.read_bytes(), 0o755)
         head.run("mv", "/usr/bin/etcd.new", "/usr/bin/etcd")
-        head.systemctl("restart", ETCD, UNIT)
+        # The agent stops an etcd that is too old. If it notices that before its own stop, it cancels etcd's job.
+        head.systemctl("restart", ETCD, UNIT, check=is_usable)
 
     first, second, third = cluster.heads
     for head, program in ((first, new), (first, old), (first, new), (second, new), (third, new)):
@@ -231,7 +232,7 @@ def test_two_versions_of_etcd_work_together_until_all_are_upgraded(cluster: Clus
         assert head.api("POST", "/images", {"name": f"{program.name}-{head.name}-{time.monotonic()}"}).status == 201
     wait_for(lambda: '"etcd_version":"3.5"' in third.path(f"{STATE}/current/membership.json").read_text(), "3.5", 90)
 
-    install(third, old)
+    install(third, old, is_usable=False)
     refusal = "etcd 3.4 is installed, and the cluster runs at version 3.5"
     wait_for(lambda: refusal in third.run("cw-headctl", "doctor", check=False).stdout, "the reason", 30)
     assert first.api("POST", "/images", {"name": "two-are-enough"}).status == 201
