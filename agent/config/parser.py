@@ -55,7 +55,8 @@ def parse_file(path: Path, text: str) -> tuple[ParsedFile, list[str]]:
     doubts = []
     section = ""
     for entry in ini.scan(ini.split_lines(text), NAMES):
-        where, name = f"{path}:{entry.first + 1}", entry.key
+        where = f"{path}:{entry.first + 1}"
+        name = entry.key
         if name == "":
             section = _parse_header(entry.section, where)
             found.setdefault(section, {"": (where, None)})
