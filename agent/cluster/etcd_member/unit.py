@@ -27,8 +27,11 @@ from agent.systemd.units import JobType, UnitManager
 
 log = structlog.get_logger()
 
-_JOB_TIMEOUT = 15.0
-"""Seconds for a start or stop. systemd kills an etcd that has not stopped after 5 s."""
+_JOB_TIMEOUT = 40.0
+"""Seconds for a job. A start builds the sandbox three times, and its version check may take 10 s.
+
+The agent's own start waits for it, and has 90 s. systemd kills an etcd that has not stopped after 5 s.
+"""
 HIDDEN_DIRECTORIES = ("/opt/scyld", "/root", "/boot", "/home", "/run/user", "/tmp", "/var/tmp")
 """Where the unit cannot see a program, because of InaccessiblePaths=, ProtectHome= and PrivateTmp=."""
 _VISIBLE_BINARY = "/usr/local/bin/etcd"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import socket
 import sys
 from pathlib import Path
@@ -13,10 +14,12 @@ from typing import cast
 import pytest
 
 from agent.base.errors import AgentError, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.host.names import ETCD_UNIT
 from agent.cluster.etcd_member.certificates import RELOAD_FILE
 from agent.cluster.etcd_member.settings import DATABASE_FILE, NEW_MEMBER_FILE, LocalMember
 from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
+from tests.support.documents import ROOT
 from tests.support.machine.disks import DISKS
 
 
@@ -27,10 +30,13 @@ class RecordingUnits:
         self.jobs: list[JobType] = []
         self.result = "done"
         self.error: AgentError | None = None
+        self.duration = 0.0
 
-    async def run_job(self, verb: JobType, _unit: str, _timeout: float) -> str:
+    async def run_job(self, verb: JobType, _unit: str, timeout: float) -> str:
         """Record a job."""
         self.jobs.append(verb)
+        if self.duration > timeout:
+            raise TimedOut("the job continues")
         if self.error:
             raise self.error
         return self.result
@@ -110,6 +116,17 @@ async def test_a_member_is_not_stopped_for_new_settings_if_its_program_is_gone(
     with pytest.raises(Unavailable, match="there is no"):
         await unit.run(settings)
     assert units.jobs == []
+
+
+async def test_a_slow_head_has_time_for_the_sandbox_and_for_the_whole_version_check(
+    unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    """In an emulator, systemd took 12 s for the sandbox alone, and 23 s with its debug log."""
+    limits = re.findall(r"\btimeout (\d+) ", (ROOT / "systemd" / ETCD_UNIT).read_text())
+    assert limits
+    units.duration = 23 + sum(map(int, limits))
+    await unit.run(settings)
+    assert units.jobs[-1] is JobType.START
 
 
 @pytest.mark.parametrize(
