@@ -11,8 +11,9 @@ from agent.app.findings import check_loops
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loop
 from agent.base.text.advice import Message, ctl
-from agent.cluster.findings import DatabaseFacts, check_database, check_members, has_just_returned
+from agent.cluster.findings import DatabaseFacts, check_database, has_just_returned
 from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.cluster.voter_findings import check_members
 from agent.database.findings import check_backups
 from agent.doctor.finding import FindingAction, Level, warning
 from agent.files.findings import check_scan

@@ -10,8 +10,9 @@ from agent.app.findings import check_dependency
 from agent.base.disks.fsync_meter import SlowDisk
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Worded
-from agent.cluster.findings import DatabaseFacts, check_database, check_members
+from agent.cluster.findings import DatabaseFacts, check_database
 from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.cluster.voter_findings import check_members
 from agent.doctor.etcd_timeouts import explain_etcd_error, explain_etcd_log_line
 from agent.doctor.finding import Level
 from agent.heads.etcd_member import EtcdMemberStatus

@@ -15,7 +15,8 @@ from agent.app.findings import check_configuration, check_dependency, check_jour
 from agent.base.disks.usage import DiskUsage
 from agent.base.jobs.loops import Loop, Loops
 from agent.base.state_file import JsonStateFile
-from agent.cluster.findings import DatabaseFacts, check_database, check_members
+from agent.cluster.findings import DatabaseFacts, check_database
+from agent.cluster.voter_findings import check_members
 from agent.compat.finding_ids import compute_former_id
 from agent.database.findings import check_backups
 from agent.doctor.configuration_findings import invalid_configuration
