@@ -14,7 +14,7 @@ from tests.support.heads import Head, Heads, Host
 _NUMBERS = itertools.count(1)
 _OLDER = [
     pytest.param(commit, marks=pytest.mark.rare)
-    for commit in ("c15d7057", "6fcd1f09", "12814135", "60125c55", "6ac257f5", "842a7bb6", "c16ca8e")
+    for commit in ("782cbaba", "c15d7057", "6fcd1f09", "12814135", "60125c55", "6ac257f5", "842a7bb6", "c16ca8e")
 ]
 
 

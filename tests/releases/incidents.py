@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.support.booted.unit_files import UnitFiles
 from tests.support.heads import Head
-from tests.support.heads.cluster import STATE, stop_with_etcd
+from tests.support.heads.cluster import STATE, Cluster, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 
 CRASHES = 3
@@ -79,3 +79,13 @@ def revert_etcd(head: Head) -> None:
     head.run("sh", "-c", f"rm -r {data} && mv /root/older-etcd {data}")
     start_agent(head)
     wait_for_finding(head, "records-overwritten")
+
+
+def stop_second_head(cluster: Cluster) -> str:
+    """Let the second head stop cleanly. Returns the lost-heads.json of the first, once it has that stop."""
+    observer, second = cluster.heads
+    file = observer.path(f"{STATE}/lost-heads.json")
+    cluster.settled()
+    second.stop_agent()
+    wait_for(lambda: json.loads(file.read_text())["first_stops"], "the stop to be saved")
+    return file.read_text()

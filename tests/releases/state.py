@@ -3,6 +3,8 @@
 An archive is relative to `/`. It has the state directory, the configuration, base.ini, the store and the boot directory
 of a head with the first address of a run. It has no private SSH key; its TLS keys protect nothing. Never write one
 again with later code.
+
+Since 0.10.0, `COMMIT/state/lost-heads.json` is that file after the clean stop of a second head.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from tests.releases import incidents
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg, use_fips_host_key
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import STATE, stop_with_etcd
+from tests.support.heads.cluster import STATE, Cluster, stop_with_etcd
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, wait_for
 
 RELEASES = Path(__file__).parent
@@ -96,7 +98,19 @@ def write_state(commit: str, directory: Path) -> None:
         _create(head, "images", {"name": "on-etcd"})
         incidents.revert_etcd(head)
         _save(head, directory / "etcd.tar.gz", made)
-        head.crash()
+        cluster = Cluster(run, [head])
+        cluster.join(_install_second_head(run, package))
+        (directory / "lost-heads.json").write_text(incidents.stop_second_head(cluster))
+        for member in cluster.heads:
+            member.crash()
+
+
+def _install_second_head(run, package):
+    head = run.boot("second", state_size="512M")
+    head.write(CONFIG, f"[head]\nuid = {head.uid}\n")
+    dpkg(head, package, "--force-confold")
+    head.run("cw-headctl", "setup")
+    return head
 
 
 def _set_up(head):

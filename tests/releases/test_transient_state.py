@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from datetime import datetime
 
 import pytest
@@ -17,7 +18,7 @@ from agent.services.restart.propagated_stops import PropagatedStops
 from agent.systemd.units import Unit
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.releases.incidents import CRASHES, STOPPED_SERVICE
-from tests.releases.state import WITH_AUTO_BACKUP, WITH_INCIDENTS, archive_id, expected, unpack_state
+from tests.releases.state import RELEASES, WITH_AUTO_BACKUP, WITH_INCIDENTS, archive_id, expected, unpack_state
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 
@@ -60,6 +61,17 @@ async def test_the_crashes_still_count(archive, clock, tmp_path):
     await history.load()
     await history.begin_run()
     assert history.count_recent() == {uid: CRASHES}
+
+
+@pytest.mark.parametrize("saved", sorted(RELEASES.glob("*/state/lost-heads.json")), ids=lambda path: path.parts[-3])
+async def test_a_planned_downtime_keeps_its_beginning(saved, tmp_path):
+    ((uid, began),) = json.loads(saved.read_text())["first_stops"].items()
+    clock = StillClock()
+    detector = FailureDetector(lambda: None, "observer", LiveConfig(Config()), clock)
+    file = JsonStateFile(DISKS, shutil.copy(saved, tmp_path / saved.name))
+    history = losses.LossHistory(detector, file, clock)
+    await history.load()
+    assert history.read_first_stop(uid).timestamp() == began
 
 
 async def test_the_unit_that_stopped_a_service_is_still_named(archive, clock, tmp_path):
