@@ -15,7 +15,7 @@ from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.heartbeat.message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
-from agent.heartbeat.state_rules import RESTART_TIMEOUT, ObserverState, is_silent, next_state
+from agent.heartbeat.state_rules import ObserverState, is_restart_pending, is_silent, next_state
 from agent.log.setup import run_outside_request
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, maintenance_end, quorum_state
 from agent.tls.cluster_members import ClusterMembers, Head
@@ -117,11 +117,11 @@ class FailureDetector:
         if heartbeat.stopping or heartbeat.stopped or any(p.state is not HeadState.UP for p in self.peers.values()):
             self._evaluate(now)
 
-    def adopt_stop(self, uid: str, run_id: str, age: float) -> None:
+    def adopt_stop(self, uid: str, run_id: str, age: float, *, is_restart: bool) -> None:
         """Record that a head announced its stop `age` seconds ago, unless this head knows a run of it."""
         self._update_peers()
         if (peer := self.peers.get(uid)) is not None and not peer.run_id:
-            peer.report_stopped(run_id, self._clock.monotonic() - age, is_heard=False)
+            peer.report_stopped(run_id, self._clock.monotonic() - age, is_heard=False, is_restart=is_restart)
 
     def tick(self) -> None:
         """Update the states for the time that has passed."""
@@ -144,9 +144,9 @@ class FailureDetector:
             if peer.stopped_at is None:
                 continue
             age = min(round(now - peer.stopped_at, 3), MAX_AGE)  # It may come from a hostile head.
-            if peer.is_restarting and peer.state is not HeadState.DOWN and age < RESTART_TIMEOUT:
+            if peer.is_restarting:
                 restarts[peer.uid] = (peer.run_id, age)
-            elif peer.state is not HeadState.UP:
+            if peer.state is not HeadState.UP and not is_restart_pending(peer, now):
                 stopped[peer.uid] = (peer.run_id, age)
         return HeartbeatMessage(
             self.self_uid,
@@ -209,15 +209,6 @@ class FailureDetector:
     def is_in_maintenance(self, uid: str) -> bool:
         """Return whether a head is in maintenance."""
         return maintenance_end(self.find_head(uid), self._clock.now()) is not None
-
-    def is_absence_planned(self, uid: str) -> bool:
-        """Return whether a head is in maintenance, or announced its stop and still has time to return."""
-        if self.is_in_maintenance(uid):
-            return True
-        peer = self.peers.get(uid)
-        if peer is None or peer.stopped_at is None:
-            return False
-        return self._clock.monotonic() - peer.stopped_at < self._live.config.heads.evict_after
 
     def last_heartbeat(self, uid: str) -> HeartbeatMessage | None:
         """Return the last heartbeat that this head received from another one."""

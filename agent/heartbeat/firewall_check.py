@@ -61,7 +61,7 @@ class FirewallCheck:
 
     def _on_state_change(self, peer: MonitoredPeer, before: HeadState) -> None:
         has_gone_silent = peer.state is HeadState.DOWN and peer.stopped_at is None
-        if has_gone_silent and self._detector.is_absence_planned(peer.uid):
+        if has_gone_silent and self._detector.is_in_maintenance(peer.uid):
             log.info("Head is down", head_uid=peer.uid, before=str(before), last_seen=peer.last_seen, maintenance=True)
         elif has_gone_silent and not self._receives_heartbeats:
             self._unlogged.put_nowait((peer, before))

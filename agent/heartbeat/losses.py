@@ -1,6 +1,6 @@
 """Remembers when each head was lost without announcing it. This head's own agent counts too.
 
-The same file has the beginning of each head's last planned downtime.
+The same file has the beginnings of each head's recent planned downtimes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent.peers.head_status import HeadState
 
 STATE_FILE = "lost-heads.json"
 WINDOW = 3600.0
-"""Seconds for which a loss counts."""
+"""Seconds for which a loss or a planned downtime counts."""
 _MAX_LOSSES = 1000
 """For each head."""
 _SAVE_TIMEOUT = 2.0
@@ -34,6 +34,8 @@ class _SavedLosses(Struct):
     """By membership. They are times of the wall clock, because they must outlast a reboot."""
     first_stops: dict[str, Timestamp] = {}
     """By uid. Agents before 0.10.0 ignore it."""
+    downtimes: dict[str, list[Timestamp]] = {}
+    """By membership, the recent first stops outside maintenance. Agents before 0.11.0 ignore it."""
 
 
 class LossHistory:
@@ -77,7 +79,7 @@ class LossHistory:
         """Return the losses within WINDOW, by uid. Heads in maintenance are left out."""
         uids = (self._detector.self_uid, *self._detector.peers)
         return {
-            uid: len(self._list_recent(self._membership_of(uid)))
+            uid: len(_list_recent(self._state.times.get(self._membership_of(uid), []), self._clock.now()))
             for uid in uids
             if not self._detector.is_in_maintenance(uid)
         }
@@ -91,7 +93,16 @@ class LossHistory:
         """Save when a planned downtime began, so that a restart of this agent does not extend it."""
         kept = {other: began for other, began in self._state.first_stops.items() if other in self._detector.peers}
         self._state.first_stops = {**kept, uid: time.timestamp()}
+        if not self._detector.is_in_maintenance(uid):
+            self._state.downtimes.setdefault(self._membership_of(uid), []).append(time.timestamp())
+            self._state.downtimes = _drop_expired(self._state.downtimes, self._clock.now())
         self.saver.changed.set()
+
+    def count_downtimes(self, uid: str, until: datetime) -> int:
+        """Return how many planned downtimes began in the WINDOW before `until`. For a head in maintenance, 0."""
+        if self._detector.is_in_maintenance(uid):
+            return 0
+        return len(_list_recent(self._state.downtimes.get(self._membership_of(uid), []), until))
 
     def _on_state_change(self, peer: MonitoredPeer, _before: HeadState) -> None:
         if peer.state is HeadState.UP:
@@ -110,7 +121,7 @@ class LossHistory:
         if self._detector.is_in_maintenance(uid):
             return
         self._state.times.setdefault(self._membership_of(uid), []).append(self._clock.now().timestamp())
-        self._state.times = {key: times for key in self._state.times if (times := self._list_recent(key))}
+        self._state.times = _drop_expired(self._state.times, self._clock.now())
         self.saver.changed.set()
 
     def _membership_of(self, uid: str) -> str:
@@ -118,6 +129,11 @@ class LossHistory:
         head = self._detector.find_head(uid)
         return f"{uid} {head.joined}" if head and head.joined else uid
 
-    def _list_recent(self, membership: str) -> list[float]:
-        now = self._clock.now().timestamp()
-        return [time for time in self._state.times.get(membership, []) if 0 <= now - time < WINDOW][-_MAX_LOSSES:]
+
+def _list_recent(times: list[float], until: datetime) -> list[float]:
+    end = until.timestamp()
+    return [time for time in times if 0 <= end - time < WINDOW][-_MAX_LOSSES:]
+
+
+def _drop_expired(by_membership: dict[str, list[float]], now: datetime) -> dict[str, list[float]]:
+    return {membership: recent for membership, times in by_membership.items() if (recent := _list_recent(times, now))}

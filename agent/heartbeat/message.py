@@ -40,7 +40,7 @@ class HeartbeatMessage(Struct, frozen=True, omit_defaults=True):
     protocol: int = 1
     version: Annotated[str, Meta(max_length=100)] = ""
     restarts: Mapping[str, tuple[RunId, Age]] = {}
-    """Like `stopped`, for the heads whose announced restart is not overdue. Heads before 0.8.0 ignore it."""
+    """Like `stopped`, for announced restarts. An overdue one is in both. Heads before 0.8.0 ignore it."""
     crashed: bool = False
     """The run before this one did not stop cleanly. Heads before 0.8.0 never send it."""
 

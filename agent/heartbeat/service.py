@@ -72,10 +72,12 @@ class HeartbeatService:
         detector: FailureDetector,
         loops: Loops,
         clock: Clock,
-        is_down: Callable[[str], bool] = lambda _uid: False,
+        is_down: Callable[[str], bool],
+        is_absence_planned: Callable[[str], bool],
     ) -> None:
-        """`is_down` returns whether a head is known to be down. That heartbeats do not reach it is then no news."""
+        """If a head is known to be down, or is away as planned, it is no news that heartbeats do not reach it."""
         self._is_down = is_down
+        self._is_absence_planned = is_absence_planned
         self._live = live
         self._registry = registry
         self._open_connection = open_connection
@@ -182,7 +184,7 @@ class HeartbeatService:
             began, heartbeat = self._clock.monotonic(), self._live.config.heartbeat
             error, seconds_open = await self._run_connection(uid, outage)
             now = self._clock.monotonic()
-            if seconds_open > heartbeat.interval or self._detector.is_absence_planned(uid) or self._is_down(uid):
+            if seconds_open > heartbeat.interval or self._is_absence_planned(uid) or self._is_down(uid):
                 outage = Outage(now, _MAX_LOGGED_REASONS)
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY

@@ -37,13 +37,18 @@ def is_silent(peer: MonitoredPeer, now: float, observer: ObserverState, timeouts
     return now - last_heard >= timeouts.suspect
 
 
+def is_restart_pending(peer: MonitoredPeer, now: float) -> bool:
+    """Return whether a head has announced a restart of its agent, and still has time for it."""
+    return peer.is_restarting and peer.state is not HeadState.DOWN and now - peer.last_heard < RESTART_TIMEOUT
+
+
 def next_state(peer: MonitoredPeer, now: float, observer: ObserverState, timeouts: HeartbeatConfig) -> HeadState:
     """Return the state that a head has now.
 
     A silent head becomes suspect, and down after `timeout` seconds. Without a quorum it becomes unknown instead. An
     unknown head is up after one heartbeat.
     """
-    if peer.is_restarting and peer.state is not HeadState.DOWN and now - peer.last_heard < RESTART_TIMEOUT:
+    if is_restart_pending(peer, now):
         return peer.state
     if peer.stopped_at is not None:
         return _next_state_if_stopped(peer, now, observer, timeouts)

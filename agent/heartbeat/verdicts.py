@@ -44,6 +44,8 @@ class DownRecord(Struct, frozen=True):
     last_seen: str | None = None
     clean: bool = False
     """True if the head announced its stop."""
+    restart: bool = False
+    """With `clean`: it announced a restart of its agent, which has failed. Heads before 0.11.0 ignore it."""
 
 
 class _CachedRecord(NamedTuple):
@@ -161,7 +163,7 @@ class SharedFailureDetector:
             time = record.last_seen or record.since
             if record.clean and is_time(time):
                 age = (self._clock.now() - datetime.fromisoformat(time)).total_seconds()
-                self._detector.adopt_stop(uid, record.boot, min(max(0.0, age), MAX_AGE))
+                self._detector.adopt_stop(uid, record.boot, min(max(0.0, age), MAX_AGE), is_restart=record.restart)
 
     def _pending_changes(self, members: ClusterMembers) -> Iterator[Change]:
         """Yield what this head has to write. Each change is decided after the previous one is committed."""
@@ -187,8 +189,15 @@ class SharedFailureDetector:
         return peer.state_since > deleted_at or self._clock.monotonic() - deleted_at > delay
 
     def _make_record(self, peer: MonitoredPeer) -> DownRecord:
-        since, is_clean = peer.state_since_rfc3339 or "", peer.stopped_at is not None
-        return DownRecord(peer.run_id, peer.seq, since, self._detector.self_uid, peer.last_seen, is_clean)
+        return DownRecord(
+            boot=peer.run_id,
+            seq=peer.seq,
+            since=peer.state_since_rfc3339 or "",
+            by=self._detector.self_uid,
+            last_seen=peer.last_seen,
+            clean=peer.stopped_at is not None,
+            restart=peer.is_restarting,
+        )
 
     def _on_store_change(self, kinds: frozenset[Kind]) -> None:
         if kinds & {Kind.VERDICT, Kind.HEAD}:

@@ -50,7 +50,7 @@ async def test_a_head_with_an_invalid_field_stays_a_member(tmp_path, fields, is_
     with log_lines() as lines:
         async with head.running():
             head.agent.heartbeats.detector.tick()
-            assert not head.agent.heartbeats.detector.is_absence_planned(odd)
+            assert not head.agent.heartbeats.stops.is_absence_planned(odd)
             assert odd in head.members().heads
     (name,) = fields
     assert any(line["event"] == "Record unreadable" and name in line["reason"] for line in lines)

@@ -18,7 +18,9 @@ from agent.base.text.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.losses import LossHistory
 from agent.heartbeat.message import HeartbeatMessage, decode
+from agent.heartbeat.planned_stops import PlannedStops
 from agent.heartbeat.service import HeartbeatService
 from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.head_registry import HeadRegistry
@@ -29,6 +31,7 @@ from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
+from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.fakes.peers import MemoryConnection, MemoryPeers, answers
 from tests.support.logs import log_lines
@@ -71,8 +74,16 @@ class Room:
         self.registry = HeadRegistry(self.store, ME, clock)
         self.detector = FailureDetector(lambda: self.registry.members, ME, live, clock)
         verdicts = SharedFailureDetector(self.store, lambda: self.registry.members, self.detector, clock)
+        stops = PlannedStops(self.detector, LossHistory(self.detector, MemoryState(), clock), live, clock)
         self.heartbeat = HeartbeatService(
-            live, self.registry, self.peers.open_heartbeat, self.detector, self.loops, clock, verdicts.is_down
+            live,
+            self.registry,
+            self.peers.open_heartbeat,
+            self.detector,
+            self.loops,
+            clock,
+            verdicts.is_down,
+            stops.is_absence_planned,
         )
 
     async def know(self, *uids: str) -> None:

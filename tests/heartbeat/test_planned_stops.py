@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from dataclasses import replace
 
+import msgspec
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from agent.config import Config, LiveConfig
 from agent.heartbeat.losses import LossHistory
 from agent.heartbeat.planned_stops import RETURN_TIME, PlannedStops
+from agent.heartbeat.state_rules import RESTART_TIMEOUT
 from tests.heartbeat.test_shared_failure_detector import SharedHeads
-from tests.support.fakes.cluster_members import ME, OTHER, PEER
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, head, members
 from tests.support.fakes.memory_state import MemoryState
 
 
@@ -40,9 +45,9 @@ class Site(SharedHeads):
         self.runs[uid] += 1
         self.start(uid, f"run {self.runs[uid]}")
 
-    def stop(self, *, restarting: bool = False) -> None:
-        last = self.detectors[PEER].next_heartbeat(stopping=True, restarting=restarting)
-        self.alive.discard(PEER)
+    def stop(self, stopped: str = PEER, *, restarting: bool = False) -> None:
+        last = self.detectors[stopped].next_heartbeat(stopping=True, restarting=restarting)
+        self.alive.discard(stopped)
         for uid in self.alive:
             self.detectors[uid].receive(last, self.clock.monotonic())
 
@@ -71,8 +76,10 @@ async def test_the_time_is_evict_after_but_ten_minutes_at_most(evict_after: floa
     site.stop()
     await site.wait(seconds - 1)
     assert site.stops.judge_all() == {PEER: True}
+    assert site.stops.is_absence_planned(PEER)
     await site.wait(1)
     assert site.stops.judge_all() == {PEER: False}
+    assert not site.stops.is_absence_planned(PEER)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -106,6 +113,106 @@ async def test_a_restart_of_the_agent_uses_none_of_the_time(site: Site) -> None:
     site.stop()
     await site.wait(599)
     assert site.is_excused
+
+
+@pytest.mark.parametrize("follows_reboot", [False, True])
+async def test_a_restart_that_fails_gets_only_its_own_time(site: Site, *, follows_reboot: bool) -> None:
+    if follows_reboot:
+        await site.reboot()
+    site.stop(restarting=True)
+    await site.wait(RESTART_TIMEOUT - 1)
+    assert site.is_excused
+    assert site.stops.is_absence_planned(PEER)
+    await site.wait(2)
+    for _ in range(2):
+        assert not site.is_excused
+        assert not site.stops.is_absence_planned(PEER)
+        assert site.stops.judge_all()[PEER] is False
+        assert PEER in site.look().stopped_for  # So an eviction still waits.
+        await site.restart_observer()
+
+
+async def test_heartbeats_pass_on_that_a_restart_has_failed() -> None:
+    site = Site(ME, PEER, OTHER)
+    await site.observe()
+    site.stop(restarting=True)
+    await site.wait(RESTART_TIMEOUT + 1)
+    site.boot(ME)
+    site.detectors[ME].receive(site.detectors[OTHER].next_heartbeat(), site.clock.monotonic())
+    await site.observe()
+    assert site.stops.judge_all()[PEER] is False
+
+
+async def is_reboot_excused(site: Site) -> bool:
+    """Reboot within 25 s."""
+    site.stop()
+    await site.wait(5)
+    is_excused = site.is_excused
+    assert site.stops.judge_all()[PEER] is site.stops.is_absence_planned(PEER) is is_excused
+    site.boot()
+    await site.wait(20)
+    return is_excused
+
+
+@settings(max_examples=15)
+@given(st.lists(st.sampled_from(["reboot", "reboot", "failed restart", "own restart", "pause"]), max_size=10))
+def test_a_head_is_excused_at_most_twice_in_any_hour(events: list[str]) -> None:
+    async def play() -> None:
+        site = Site(ME, PEER, evict_after=20)
+        await site.observe()
+        granted = []
+        for event in ["reboot", "reboot", *events, "reboot"]:
+            now = site.clock.monotonic()
+            if event == "reboot":
+                is_due = sum(now - time < 3600 for time in granted) < 2
+                assert await is_reboot_excused(site) is is_due
+                granted += [now] * is_due
+            elif event == "failed restart":
+                site.stop(restarting=True)
+                await site.wait(RESTART_TIMEOUT + 1)
+                site.boot()
+            elif event == "own restart":
+                await site.restart_observer()
+            else:
+                site.clock.move(1790)
+            await site.wait(6)
+
+    asyncio.run(play())
+
+
+async def test_reboots_in_maintenance_are_excused_and_do_not_count() -> None:
+    site = Site(ME, PEER, evict_after=20)
+    await site.observe()
+    in_service = site.members
+    in_maintenance = members({PEER: msgspec.structs.replace(head(), maintenance="2999-01-01T00:00:00Z")})
+    excused = []
+    for site.members in (in_maintenance, in_service, in_service, in_service, in_maintenance):
+        await site.wait(1)
+        excused.append(await is_reboot_excused(site))
+    assert excused == [True, True, True, False, True]
+
+
+async def test_a_small_step_of_the_clock_begins_no_further_downtime() -> None:
+    site = Site(ME, PEER, evict_after=20)
+    await site.observe()
+    assert await is_reboot_excused(site)
+    site.stop()
+    site.clock.set_back(1)
+    await site.wait(5)
+    assert site.is_excused
+
+
+async def test_the_downtimes_of_two_heads_are_kept_apart() -> None:
+    site = Site(ME, PEER, OTHER)
+    await site.observe()
+    began = site.clock.now()
+    await site.reboot()
+    site.stop(OTHER)
+    assert site.history.read_first_stop(PEER) == began
+    site.members = members({OTHER: head()})
+    await site.wait(1)
+    site.history.record_first_stop(OTHER, site.clock.now())
+    assert site.history.read_first_stop(PEER) is None
 
 
 async def test_the_others_have_time_to_connect_to_a_restarted_agent(site: Site) -> None:
