@@ -40,6 +40,8 @@ class PropagatedStop(Struct):
     since: int
     unit: str
     cause: StopCause
+    is_outage: bool = False
+    """Nobody has asked for the end of the other unit."""
 
 
 class InterruptedRequest(Struct):
@@ -56,6 +58,8 @@ class SavedState(Struct):
     boot: int = 0
     """The boot time, as in UnitSnapshot. The state of units is valid for this boot only."""
     failures: dict[str, UnitFailure] = field(default_factory=dict)
+    part_failures: dict[str, dict[str, UnitFailure]] = field(default_factory=dict)
+    """The failures of the parts that the agent does not follow, by group and part."""
     stops: dict[str, int] = field(default_factory=dict)
     """Units that an operator stopped without an error, with their `Unit.since`."""
     waiting: dict[str, int] = field(default_factory=dict)
@@ -109,6 +113,14 @@ def _can_resume(request: InterruptedRequest) -> bool:
     reason = f"the request in {STATE_FILE} {problem}"
     log.warning("Interrupted request dropped", unit=request.units, action=request.actions, reason=reason)
     return False
+
+
+def _recall_failure(saved: dict[str, UnitFailure], unit: Unit, *, is_stopped: bool) -> UnitFailure:
+    """Return the saved record of a unit's present failure, or else a new one."""
+    known = saved.get(unit.name)
+    if known is None or known.since != unit.since:
+        return UnitFailure(unit.since, is_stopped)
+    return known
 
 
 class SavedStateFile:
@@ -171,11 +183,27 @@ class SavedStateFile:
         if unit.active_state != "failed":
             self.state.failures.pop(unit.name, None)
             return unit
-        known = self.state.failures.get(unit.name)
-        if known is None or known.since != unit.since:
-            known = UnitFailure(unit.since, unit.stop_requested)
-            self.state.failures[unit.name] = known
+        known = _recall_failure(self.state.failures, unit, is_stopped=unit.stop_requested)
+        self.state.failures[unit.name] = known
         return replace(unit, stop_requested=known.stopped)
+
+    def restore_parts(self, group: Unit) -> Unit:
+        """The unit, with each part failed or stopped as when the agent first saw that failure.
+
+        The evidence does not last: a daemon that ends after STOPPING=1 has the timestamps of a requested stop,
+        and a unit to which a part is bound can recover, or fail later.
+        """
+        saved = self.state.part_failures.pop(group.name, {})
+        parts = sorted((*group.failed_parts, *group.stopped_parts), key=lambda part: part.name)
+        if not parts:
+            return group
+        known = {part.name: _recall_failure(saved, part, is_stopped=part in group.stopped_parts) for part in parts}
+        self.state.part_failures[group.name] = known
+        return replace(
+            group,
+            failed_parts=tuple(part for part in parts if not known[part.name].stopped),
+            stopped_parts=tuple(part for part in parts if known[part.name].stopped),
+        )
 
     def record_run(self, unit: Unit) -> bool:
         """Record that the daemon of a unit runs, or that it has completed its work. Returns whether that is new."""
@@ -210,4 +238,5 @@ class SavedStateFile:
         """Forget a unit that does not exist any more. Keep its pause: the unit may come back."""
         for by_unit in (self.state.failures, self.state.stops, self.state.waiting, self.state.restarts):
             by_unit.pop(name, None)
+        self.state.part_failures.pop(name, None)
         self.state.daemons.discard(name)

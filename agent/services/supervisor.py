@@ -391,8 +391,9 @@ class Supervisor:
     def _update_unit(self, unit: Unit) -> None:
         old = self._units.get(unit.name)
         unit = self._saved.restore_stopped(unit)
+        unit = self._saved.restore_parts(unit)
         self.table.put(unit)
-        if self._saved.record_run(unit):
+        if self._saved.record_run(unit) or unit.failed_parts or unit.stopped_parts:
             self.restarter.wake.set()  # It saves the state.
         if is_up(unit):
             self.states.start_errors.pop(unit.name, None)

@@ -9,8 +9,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.unit_details import related_units
+from agent.systemd.units import Unit
 
 _MAX_UNITS = 50
 """The most units that are read for one stop."""
@@ -41,6 +43,8 @@ class RelatedUnit:
     left_active_at: int = 0
     has_ended: bool = False
     has_stop_job: bool = False
+    after: tuple[str, ...] = ()
+    """Units that a requested stop reaches only when this one has ended (After=)."""
 
 
 def judge_stop(service: RelatedUnit, other: RelatedUnit, *, had_earlier_job: bool) -> StopCause | None:
@@ -76,8 +80,41 @@ async def read_stop_cause(
     return None
 
 
+async def has_failed_binding(systemd: SystemdProxy, unit: str) -> bool:
+    """Return whether a unit is bound to one that went down without a request, also through others. Raises BusError."""
+    try:
+        chain = [await _read_unit(systemd, unit)]
+        for dependent in chain:  # A breadth-first search: the list grows during the loop.
+            names = set(dependent.bound_to) - {known.name for known in chain}
+            for name, state in (await systemd.read_loaded(names, {})).items():
+                other = await _read_unit(systemd, name)
+                if _went_down_by_itself(dependent, other, state):
+                    return True
+                if len(chain) < _MAX_UNITS:
+                    chain.append(other)
+    except BusError as err:  # Other errors mean that a unit is gone.
+        if err.name in (CLOSED, NO_REPLY):
+            raise
+    return False
+
+
+def _went_down_by_itself(dependent: RelatedUnit, other: RelatedUnit, state: Unit) -> bool:
+    """Judge the unit `other`, to which `dependent` is bound. It may run again: `state` is its present state."""
+    if state.active_state == "failed" and not state.stop_requested:
+        return True
+    if other.left_active_at <= dependent.started_at:
+        return False
+    if other.name in dependent.after and other.left_active_at <= dependent.left_active_at:
+        return True
+    # A start by request resets the count of restarts, but a stop does not.
+    is_back = state.is_active or state.active_state == "activating"
+    return state.sub_state.startswith("auto-restart") or (is_back and state.restarts > 0)
+
+
 async def _read_unit(systemd: SystemdProxy, name: str, *, has_stop_job: bool = False) -> RelatedUnit:
-    found = await systemd.properties(name, (*_DEPENDENCIES, *_TIMES, "Conflicts", "ConflictedBy", "ActiveState"))
+    found = await systemd.properties(
+        name, (*_DEPENDENCIES, *_TIMES, "Conflicts", "ConflictedBy", "ActiveState", "After")
+    )
     return RelatedUnit(
         name,
         depends_on=related_units(found, *_DEPENDENCIES),
@@ -87,4 +124,5 @@ async def _read_unit(systemd: SystemdProxy, name: str, *, has_stop_job: bool = F
         left_active_at=found.get("ActiveExitTimestampMonotonic", 0),
         has_ended=found.get("ActiveState") in ("inactive", "failed"),
         has_stop_job=has_stop_job,
+        after=related_units(found, "After"),
     )

@@ -10,6 +10,7 @@ from agent.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.systemd.dbus_interface import UnitFields
 from agent.systemd.groups import Group, read_groups
 from agent.systemd.proxy import SystemdProxy
+from agent.systemd.stop_causes import has_failed_binding
 from agent.systemd.unit_details import CONDITION_PROPERTIES, STOP_PROPERTIES, find_stop_deadline, find_unmet_conditions
 from agent.systemd.units import Unit
 
@@ -25,6 +26,8 @@ class UnitFaults:
         self._stop_deadlines: dict[str, float] = {}
         self._requested_stops: dict[str, bool] = {}
         """Whether a job has ended the last run of a part. Signals show that more reliably than timestamps."""
+        self._failed_bindings: set[str] = set()
+        """The failed parts that are bound to a unit that has failed. systemd stops them with a job, too."""
         self._states_during_read: dict[str, UnitFields] | None = None
         """The states that were signalled during the current read. They are newer than its result."""
 
@@ -32,7 +35,8 @@ class UnitFaults:
         """Return the fields of one unit."""
         failed = self._find_failed_parts(name)
         return {
-            "failed_parts": failed,
+            "failed_parts": tuple(part for part in failed if not self._was_stopped(part)),
+            "stopped_parts": tuple(filter(self._was_stopped, failed)),
             "required_parts": frozenset(part.name for part in failed if part.name in self.groups[name].required),
             "has_running_part": bool(failed) and self._has_running_part(name),
             "unmet_conditions": self._unmet_conditions.get(name, ()),
@@ -54,11 +58,13 @@ class UnitFaults:
             loaded = await systemd.active_states(name for name, unit in units.items() if unit.is_group)
             groups = await read_groups(systemd, loaded, units)
             parts = await systemd.read_states(name for group in groups.values() for name in group.parts)
-            parts |= await systemd.read_loaded([name for name in parts if parts[name].active_state == "failed"], {})
+            failed = await systemd.read_loaded([name for name in parts if parts[name].active_state == "failed"], {})
+            failed_bindings = {name for name in failed if await has_failed_binding(systemd, name)}
         finally:
             self._states_during_read = None
         self.groups = groups
-        self._parts = parts
+        self._parts = parts | failed
+        self._failed_bindings = failed_bindings
         self._unmet_conditions = unmet_conditions
         self._stop_deadlines = stop_deadlines
         self._requested_stops = {name: known for name, known in self._requested_stops.items() if name in parts}
@@ -72,13 +78,18 @@ class UnitFaults:
         """
         if self._states_during_read is not None:
             self._states_during_read[name] = state
-        if name not in self._parts or state["active_state"] == "failed":
+        if state["active_state"] == "failed":
             return False
+        part = self._parts.get(name)
         if state["active_state"] != "deactivating":
             self._requested_stops.pop(name, None)
-        elif self._parts[name].active_state == "active":
-            self._requested_stops[name] = state["job_id"] != 0
-        self._parts[name] = replace(self._parts[name], **state)
+        elif not state["job_id"]:  # For any service: only the read after its failure shows that it is a new part.
+            self._requested_stops.setdefault(name, False)
+        elif part is not None and part.active_state == "active":
+            self._requested_stops.setdefault(name, True)
+        if part is None:
+            return False
+        self._parts[name] = replace(part, **state)
         return True
 
     def needs_read(self, name: str, state: UnitFields) -> bool:
@@ -93,8 +104,10 @@ class UnitFaults:
         if name not in self.groups:
             return ()
         parts = (self._parts[part] for part in sorted(self.groups[name].unsupervised) if part in self._parts)
-        failed = (part for part in parts if part.active_state == "failed")
-        return tuple(part for part in failed if not self._requested_stops.get(part.name, part.stop_requested))
+        return tuple(part for part in parts if part.active_state == "failed")
+
+    def _was_stopped(self, part: Unit) -> bool:
+        return part.name not in self._failed_bindings and self._requested_stops.get(part.name, part.stop_requested)
 
     def _has_running_part(self, name: str) -> bool:
         return any(_is_running(self._parts[part]) for part in self.groups[name].parts if part in self._parts)

@@ -22,7 +22,7 @@ from agent.systemd.dbus_interface import (
 from agent.systemd.jobs import UNKNOWN_RESULT
 from agent.systemd.liveness import MAX_SILENCE
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.stop_causes import StopCause, read_stop_cause
+from agent.systemd.stop_causes import StopCause, has_failed_binding, read_stop_cause
 from agent.systemd.unit_tracker import UnitTracker
 from agent.systemd.units import (
     Enablement,
@@ -126,6 +126,10 @@ class SystemdUnitManager:
         return await self._query(
             f"examine {job.unit}", lambda systemd: read_stop_cause(systemd, job.unit, job.earlier_jobs)
         )
+
+    async def has_failed_binding(self, unit: str) -> bool:
+        """Return whether a unit is bound to one that went down without a request."""
+        return await self._query(f"examine {unit}", lambda systemd: has_failed_binding(systemd, unit))
 
     async def read_units(self, names: Sequence[str]) -> dict[str, Unit]:
         """Read those of the units that are loaded, also of other types and outside the selection."""

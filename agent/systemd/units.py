@@ -81,10 +81,12 @@ class Unit:
     """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
     failed_parts: tuple[Unit, ...] = ()
     """The failed services in its group, also in nested groups, except those that are followed or were stopped."""
+    stopped_parts: tuple[Unit, ...] = ()
+    """The parts that `failed_parts` omits because they failed in a requested stop."""
     required_parts: frozenset[str] = frozenset()
-    """The names of the failed parts that it requires."""
+    """The names of the failed and stopped parts that it requires."""
     has_running_part: bool = False
-    """True if it has a failed part, and the daemon of another part runs."""
+    """True if it has a failed or stopped part, and the daemon of another part runs."""
     unmet_conditions: tuple[str, ...] = ()
     """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
     stop_deadline: float = 0.0

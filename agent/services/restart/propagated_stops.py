@@ -42,10 +42,17 @@ class PropagatedStops:
 
     def reason(self, unit: Unit) -> Text:
         """Say because of which unit a service is down. Empty if there is none."""
+        stop = self._find_stop(unit)
+        return Message("systemd stopped it because {}", _describe(stop)) if stop else ""
+
+    def is_outage(self, unit: Unit) -> bool:
+        """Return whether a service is down because a unit that it is bound to has failed."""
+        stop = self._find_stop(unit)
+        return stop is not None and stop.is_outage
+
+    def _find_stop(self, unit: Unit) -> PropagatedStop | None:
         stop = self._saved.state.propagated_stops.get(unit.name)
-        if stop is None or stop.since != unit.since:
-            return ""
-        return Message("systemd stopped it because {}", _describe(stop))
+        return stop if stop is not None and stop.since == unit.since else None
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Record a change of a unit."""
@@ -69,8 +76,11 @@ class PropagatedStops:
     async def examine(self, should_run: Callable[[Unit], bool]) -> None:
         """Find and log the causes of the new stops. If systemd does not answer, the next call tries again."""
         for job in list(self._unexamined.values()):
+            is_outage = False
             try:
                 found = await self._manager.read_stop_cause(job)
+                if found and found[1] is StopCause.ENDED:
+                    is_outage = await self._manager.has_failed_binding(job.unit)
             except (Unavailable, TimedOut):
                 return
             except AgentError:
@@ -79,7 +89,7 @@ class PropagatedStops:
                 continue  # It has started meanwhile.
             del self._unexamined[job.unit]
             if found and (unit := self._find(job.unit)) and unit.has_ended:
-                self._record(unit, PropagatedStop(unit.since, *found), is_missed=should_run(unit))
+                self._record(unit, PropagatedStop(unit.since, *found, is_outage), is_missed=should_run(unit))
 
     def _record(self, unit: Unit, stop: PropagatedStop, *, is_missed: bool) -> None:
         self._saved.state.propagated_stops[unit.name] = stop

@@ -53,6 +53,8 @@ class ServiceFacts(Struct, frozen=True):
     """Why the agent does not restart the service, or not yet."""
     stop_reason: Text = ""
     """Names the unit because of which systemd stopped the service, if there is one."""
+    has_failed_binding: bool = False
+    """That unit has failed, so nobody has asked for the stop."""
     was_stopped: bool = False
     """A stop job has ended it, or has followed its end."""
     stopped_by: Text = ""

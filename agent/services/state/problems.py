@@ -193,9 +193,11 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
         suffix = Message(": {}", outlook) if outlook else ""
         detail = Message("it is enabled and down ({}){}", systemd_state, suffix)
         return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
-    if unit.active_state == "failed" and not unit.stop_requested:
+    if unit.active_state == "failed" and (facts.has_failed_binding or not unit.stop_requested):
         detail = Message("it failed ({}), and is not enabled", unit.result)
-        if facts.triggers:
+        if facts.has_failed_binding:
+            detail = Message("{}: {}", detail, facts.stop_reason)
+        elif facts.triggers:
             detail = Message("{}: {} starts it", detail, ", ".join(trigger.name for trigger in facts.triggers))
         return Problem("service-failed", Level.WARNING, detail, advise_reset(unit))
     if unit.load_state not in ("loaded", "masked", "not-found"):

@@ -102,6 +102,7 @@ class StateTracker:
             permission=self._permissions.of(unit),
             no_restart_reason=no_restart_reason,
             stop_reason=restarter.propagated_stops.reason(unit),
+            has_failed_binding=restarter.propagated_stops.is_outage(unit),
             was_stopped=self._was_stopped(unit),
             stopped_by=self.stopped_by.get(unit.name, ""),
             stopping_for=self.time_in_state(unit, "deactivating"),

@@ -30,6 +30,21 @@ def test_a_dead_part_of_a_group_is_a_finding(head: Head) -> None:
         wait_for(lambda: not units.finding(group), "the reset to end the finding")
 
 
+def test_a_part_that_fails_with_its_bound_unit_is_a_finding_unless_an_operator_stopped_that(head: Head) -> None:
+    with unit_files(head) as units:
+        stops_badly = f"{SLEEP}\nExecStop=/bin/false"
+        group = units.run("clusterware-app", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
+        backend = units.add("backend", load=False)
+        part = units.run("app", stops_badly, f"PartOf={group}.service\nBindsTo=backend.service\nAfter=backend.service")
+        units.wait_seen_up(group)
+        head.systemctl("stop", backend)
+        assert (units.state(part), units.finding(group)) == ("failed", None)
+        head.systemctl("start", part)
+        head.systemctl("kill", "--signal=KILL", backend)
+        head.run("sh", "-ec", units.wait_finding(group, "app (exit-code)")["command"])
+        wait_for(lambda: not units.finding(group), "the start to end the finding")
+
+
 def test_a_daemon_that_was_skipped_for_a_late_configuration_is_a_finding(head: Head) -> None:
     with unit_files(head) as units:
         head.write("/run/late.conf", "")

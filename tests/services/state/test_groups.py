@@ -142,6 +142,41 @@ async def test_an_instance_that_fails_in_a_requested_stop_does_not_fail_its_grou
     assert await machine.verdict() == BROKEN
 
 
+BINDINGS = {
+    "crash": ("", "kill b, stop a", BROKEN),
+    "crash and restart by systemd": ("", "kill b, auto_restart b, stop a", BROKEN),
+    "crash and start": (B, "kill b, start b, stop a", BROKEN),
+    "crash further down": ("", "kill inner, stop b, stop a", BROKEN),
+    "stop of the part": (B, "stop a", WELL),
+    "ordered stop of both": (B, "stop a, stop b", WELL),
+    "unordered stop of both": ("", "stop b, stop a", WELL),
+    "stop after an old crash": (B, "kill b, stop a, auto_restart b, start a, stop a", WELL),
+    "stop of both after an old crash": ("", "kill b, stop a, auto_restart b, start a, stop b, stop a", WELL),
+}
+"""After= of the part a, which is bound to b; what happens; the verdict. The fake does not propagate a stop."""
+
+
+@pytest.mark.parametrize("case", BINDINGS)
+async def test_the_stop_of_a_part_is_no_excuse_if_its_bound_unit_has_crashed(machine: Machine, case: str) -> None:
+    after, steps, expected = BINDINGS[case]
+    systemd = machine.systemd
+    part = Spec(Behaviour.SULKING, part_of=GROUP, binds_to=B, after=after)
+    await machine.start({GROUP: EMPTY, INNER: Spec(binds_to=B), B: Spec(Behaviour.SULKING, binds_to=INNER), A: part})
+    for verb, name in map(str.split, steps.split(",")):
+        if verb == "auto_restart":
+            await systemd.auto_restart(f"{name}.service")
+        elif job := getattr(systemd, verb)(f"{name}.service"):
+            await systemd.ended(job)
+    assert await machine.verdict() == expected
+
+
+async def test_a_new_part_that_announces_its_own_end_has_failed(machine: Machine) -> None:
+    await machine.start({GROUP: EMPTY})
+    await machine.start({A: PART})
+    machine.systemd.give_up(A)
+    assert await machine.verdict() == BROKEN
+
+
 async def test_a_group_that_starts_after_the_failure_has_the_failed_part(machine: Machine) -> None:
     machine.systemd.install(GROUP, EMPTY)
     await machine.start({A: PART})

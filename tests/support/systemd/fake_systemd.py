@@ -42,6 +42,8 @@ class FakeSystemd:
         self._pids = itertools.count(first_pid)
         self._later: set[asyncio.Task[None]] = set()
         self.unmet_conditions: set[str] = set()
+        self.lasting_pids: dict[str, list[int]] = {}
+        """Unit -> its processes that no stop ends."""
         self.denied: set[tuple[str, str]] = set()
         """Pairs of method and unit that polkit refuses."""
         self.deaf = False
@@ -131,6 +133,18 @@ class FakeSystemd:
     def kill(self, name: str) -> None:
         """SIGKILL the main process."""
         self._die(self._load(name), "signal")
+
+    def give_up(self, name: str) -> None:
+        """Let the main process send STOPPING=1, and then exit with status 1."""
+        unit = self._load(name)
+        unit.enter("deactivating", "stop-sigterm")
+        self._changed(unit)
+        self._die(unit, "exit-code")
+
+    async def auto_restart(self, name: str) -> None:
+        """Start a unit that has ended, as Restart= does."""
+        self._load(name).restarts += 1
+        await self.ended(self.start(name))
 
     def exit(self, name: str) -> None:
         """Let the main process exit with status 0."""
@@ -263,8 +277,10 @@ class FakeSystemd:
             self._changed(unit)
         return "", []
 
-    def _call_GetUnitProcesses(self, _: str, _name: str) -> tuple[str, list[Any]]:
-        return "a(sus)", [[]]
+    def _call_GetUnitProcesses(self, _: str, name: str) -> tuple[str, list[Any]]:
+        unit = self._units.get(name, FakeUnit(name))
+        pids = [unit.pid, *self.lasting_pids.get(name, ())]
+        return "a(sus)", [[[f"/system.slice/{name}", pid, "daemon"] for pid in pids if pid]]
 
     def _call_StartUnit(self, _: str, name: str, mode: str) -> tuple[str, list[Any]]:
         unit = self._units.get(self._primary(name))
