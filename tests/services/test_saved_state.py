@@ -20,7 +20,7 @@ from agent.services.actions.request_runner import MAX_RESUME_AGE
 from agent.services.restart.policy import DecisionType
 from agent.services.saved_state import InterruptedRequest, SavedState, SavedStateFile
 from agent.services.supervisor import Supervisor
-from agent.services.wire import ServiceAction
+from agent.services.wire import Service, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
@@ -33,6 +33,8 @@ from tests.support.waiting import wait_for
 
 ONE = "clusterware-one.service"
 GROUP = "clusterware-group.service"
+INSTANCE = "database@main.service"
+BACKEND = "backend.service"
 
 
 @dataclass
@@ -195,6 +197,83 @@ async def test_a_failed_part_outside_the_patterns_is_known_until_its_reset(machi
         await second.table.wait_until_current(ask_systemd=True)
         machine.systemd.exit("part.service")  # Inactive without a job, as after `systemctl reset-failed`.
         await wait_for(lambda: not failed_parts(second))
+
+
+async def start_group(systemd: FakeSystemd, instance: str = INSTANCE) -> None:
+    """Start a group whose only instance is bound to BACKEND, and stops with an error."""
+    part = Spec(Behaviour.SULKING, part_of=GROUP, binds_to=BACKEND)
+    for name, spec in {BACKEND: Spec(Behaviour.SULKING), instance: part, GROUP: Spec(Behaviour.ONE_SHOT)}.items():
+        systemd.install(name, spec)
+        await systemd.ended(systemd.start(name))
+
+
+async def current_row(supervisor: Supervisor, name: str) -> Service:
+    await supervisor.table.wait_until_current(ask_systemd=True)
+    return next(row for row in supervisor.events.services if row.unit == name)
+
+
+@pytest.mark.parametrize(("end", "state"), [("gives up", "unhealthy"), ("unbound", "unhealthy"), ("stop", "ready")])
+async def test_the_verdict_on_a_failed_part_lasts_until_its_next_run(machine: Machine, end: str, state: str) -> None:
+    systemd = machine.systemd
+    await start_group(systemd)
+    async with machine.agent() as first:
+        await wait_for(machine.path.exists)
+        if end == "unbound":
+            systemd.kill(BACKEND)
+        if end == "gives up":
+            systemd.give_up(INSTANCE)
+        else:
+            await systemd.ended(systemd.stop(INSTANCE))
+        assert (await current_row(first, GROUP)).state == state
+        await wait_for(lambda: INSTANCE in machine.path.read_text())
+    # What systemd shows from now on suggests the opposite.
+    if end == "stop":
+        systemd.kill(BACKEND)
+    else:
+        await systemd.ended(systemd.start(BACKEND))
+    async with machine.agent() as second:
+        assert (await current_row(second, GROUP)).state == state
+    for name in (BACKEND, INSTANCE):
+        await systemd.ended(systemd.start(name))
+    await systemd.ended(systemd.stop(INSTANCE))
+    async with machine.agent() as third:
+        assert (await current_row(third, GROUP)).state == "ready"
+
+
+@pytest.mark.parametrize(("has_crashed", "level"), [(True, "warning"), (False, "ok")])
+async def test_a_supervised_part_is_reported_if_its_bound_unit_has_crashed(machine: Machine, has_crashed, level):
+    systemd = machine.systemd
+    name = f"clusterware-{INSTANCE}"
+    await start_group(systemd, name)
+    async with machine.agent():
+        if has_crashed:
+            systemd.kill(BACKEND)
+        else:
+            await systemd.ended(systemd.stop(BACKEND))
+        await systemd.ended(systemd.stop(name))
+        await wait_for(lambda: machine.path.exists() and BACKEND in machine.path.read_text())
+    async with machine.agent() as second:
+        assert (await current_row(second, name)).level == level
+
+
+async def test_a_stop_after_a_failure_is_logged_as_no_planned_restart_and_no_unclean_stop(machine: Machine) -> None:
+    systemd = machine.systemd
+    await start_group(systemd, other := f"clusterware-{INSTANCE}")
+    async with machine.agent() as first:
+        with log_lines() as lines:
+            systemd.kill(ONE)
+            await wait_for(lambda: "Service failed" in [line["event"] for line in lines])
+        await machine.decides(first, DecisionType.WAIT)
+        with log_lines() as lines:
+            await systemd.ended(systemd.stop(ONE))
+            await wait_for(lambda: '"stopped":true' in machine.path.read_text().replace(" ", ""))
+        (reason,) = [line["reason"] for line in lines if line.get("service_state") == "stopped"]
+        assert reason.endswith("an operator stopped it")
+    with log_lines() as lines:
+        async with machine.agent():
+            await systemd.ended(systemd.stop(other))  # Its line follows any about the earlier failure.
+            await wait_for(lambda: [line for line in lines if line.get("unit") == other and "summary" in line])
+    assert [line["unit"] for line in lines if line["event"] == "Service failed to stop cleanly"] == [other]
 
 
 async def test_restarts_of_the_last_hour_are_saved(machine: Machine) -> None:

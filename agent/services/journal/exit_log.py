@@ -280,7 +280,8 @@ def _has_failed(old: Unit | None, unit: Unit, run: _Run) -> bool:
     if not has_failed_result(unit) or not is_between_runs(unit):
         return False
     if old is None:
-        return unit.active_state != "inactive"  # A stop during the wait for a restart leaves the result as it is.
+        # A stop after a failure, or during the wait for a restart, leaves the result as it is.
+        return unit.active_state != "inactive" and not unit.stop_requested
     if not is_between_runs(old):
         return True
     if run.has_failed and unit.restarts and unit.result != NOT_STARTED:

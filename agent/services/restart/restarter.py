@@ -108,6 +108,8 @@ class Restarter:
             awaits_requirement = unit.active_state == "inactive" and unit.name in self._saved.state.waiting
             if not awaits_requirement:
                 self.decisions.pop(unit.name, None)
+        if _was_stopped_between(old, unit):
+            self.decisions.pop(unit.name, None)
         self.propagated_stops.on_change(old, unit)
         affects_dependents = self.dependency_failures.on_change(old, unit)
         if affects_dependents or unit.active_state == "failed":
@@ -254,6 +256,8 @@ class Restarter:
 
     async def _act_on_decision(self, unit: Unit, cause: str) -> None:
         decision = await self.decide(unit, cause)
+        if _was_stopped_between(unit, self._find(unit.name)):
+            return  # The end of the stop job causes a new decision.
         self._record_decision(unit, decision)
         if decision.type is DecisionType.RESTART:
             self._start_restart(unit.name, cause)
@@ -275,6 +279,11 @@ class Restarter:
         # Each restart has a line, also in a crash loop. The back-off makes them rare.
         if decision.type is DecisionType.RESTART or self._incidents.should_log(unit.name, topic):
             _log_decision(unit, decision, now, earlier, self._permissions.of(unit))
+
+
+def _was_stopped_between(old: Unit | None, new: Unit | None) -> bool:
+    """Return whether a stop has outdated a decision. A failed unit keeps its active state when it is stopped."""
+    return old is not None and new is not None and new.stop_requested and not old.stop_requested
 
 
 def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: int, permission: Permission) -> None:
