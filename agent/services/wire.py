@@ -123,6 +123,8 @@ class ActionResult(Struct, frozen=True):
     """The program has failed by itself, and none of its lines looks like the reason."""
     began: str | None = None
     """When the action began, in RFC 3339 with microseconds. Null if it was not tried."""
+    survivors: tuple[int, ...] = ()
+    """The PIDs that have outlived a restart, also in the services to which systemd has passed it on."""
 
     @property
     def explanation(self) -> Message:

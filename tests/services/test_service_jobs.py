@@ -231,3 +231,28 @@ async def test_an_interrupted_request_with_a_bug_is_dropped(machine):
         await wait_for(machine.failing)
     assert machine.failing() == [("interrupted request", "")]
     assert (await machine.saved.read())["sequences"] == {}
+
+
+@pytest.mark.parametrize(("action", "survivors"), [("restart", (77,)), ("start", ())])
+async def test_a_restart_reports_the_processes_that_have_outlived_it(machine, action, survivors):
+    machine.systemd.lasting_pids[ONE] = [77]
+    async with machine.agent() as supervisor:
+        request = await supervisor.parse_request({"status": action, "services": [ONE, TWO]})
+        one, two = [service.actions[0] for service in await supervisor.run_actions(request)]
+    assert (one.result, one.detail, one.survivors, two.survivors) == ("done", None, survivors, ())
+
+
+async def test_no_restart_is_announced_for_a_service_that_is_stopped_during_the_first_decision(machine):
+    class SlowManager(WatchedManager):
+        async def system_state(self):
+            if not supervisor.unit(ONE).stop_requested:
+                machine.systemd.stop(ONE)
+                await wait_for(lambda: supervisor.unit(ONE).stop_requested)
+            return await super().system_state()
+
+    machine.manager = SlowManager(DISKS, machine.bus.address)
+    async with machine.agent() as supervisor:
+        with log_lines() as lines:
+            await machine.crash(ONE)
+            await wait_for(lambda: "Failed unit left alone" in [line["event"] for line in lines])
+    assert "Starting failed unit again" not in [line["event"] for line in lines]

@@ -6,6 +6,7 @@ import os
 import traceback
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from agent.base.text.advice import Message, head
 from agent.ctl.cli.merged_result import HeadOutcome, merge_results
@@ -59,12 +60,22 @@ class _AllHeads:
             return _report_bug(err, self._arguments.command, uid)
 
     def run_in_turn(self) -> dict[str, HeadOutcome]:
-        """Ask once, and run a command that has no plan."""
+        """Ask once, and run a command that has no dry run.
+
+        The command may declare a `preview`, which examines one head. Its `preview_view` adds the values to the plan,
+        by label, and each run gets its own as `previewed`. A head whose preview fails still has its turn.
+        """
+        values = {}
+        notes = []
+        if "preview" in self._arguments:
+            previews = run_in_parallel(partial(self.run, run=self._arguments.preview), self.labels)
+            values = {uid: preview.value for uid, preview in previews.items() if isinstance(preview, Result)}
+            notes = list(self._arguments.preview_view({self.labels[uid]: values[uid] for uid in sorted(values)}))
         count = format_count(len(self.labels), "head")
         names = ", ".join(self.labels.values())
-        plan = notice(f"`{self._arguments.command}` on {count}, one after the other: {names}")
+        plan = notice(f"`{self._arguments.command}` on {count}, one after the other: {names}", *notes)
         self._display.confirm(self._action, plan)
-        return {uid: self.run(uid) for uid in self.labels}
+        return {uid: self.run(uid, previewed=values.get(uid)) for uid in self.labels}
 
     def run_with_plans(self) -> dict[str, HeadOutcome]:
         """Collect a dry run of each head, ask once, and let each head do at most what it has shown."""

@@ -11,8 +11,8 @@ from msgspec import Struct
 from agent.base.errors import FieldError
 from agent.base.text.forms import split_list
 from agent.base.text.service_names import short_name
-from agent.config.system_files import ETCD_UNIT
-from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT
+from agent.services.actions.patterns import OWN_UNITS, is_stopped
+from agent.services.state.unit_status import OWN_UNIT
 from agent.services.table.selection import raise_for_errors, select_units
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Unit
@@ -26,7 +26,6 @@ OWN_ACTIONS = frozenset({ServiceAction.START, ServiceAction.RESTART, ServiceActi
 """The actions that are allowed on the agent's own unit. After others, no agent would be there to undo them."""
 OWN_JOBS = frozenset({ServiceAction.RESTART, ServiceAction.RELOAD})
 """The actions that change the agent's own unit. It already runs, and `enable` is accepted only if it has no effect."""
-_OWN_UNITS = (OWN_UNIT, ETCD_UNIT)
 
 
 class ActionRequest(Struct, frozen=True):
@@ -82,20 +81,19 @@ def parse_request(
 
 def is_enabled_own_unit(unit: Unit | None) -> bool:
     """Return whether a unit is the agent's, and `enable` has nothing to do. polkit forbids changing its links."""
-    return unit is not None and unit.name in _OWN_UNITS and unit.file_state in ("enabled", "static")
+    return unit is not None and unit.name in OWN_UNITS and unit.file_state in ("enabled", "static")
 
 
 def _reason_to_leave_out(unit: Unit, actions: Sequence[ServiceAction]) -> str | None:
     """Why a pattern does not select a unit that it matches."""
-    if unit.name in _OWN_UNITS:
+    if unit.name in OWN_UNITS:
         return "a pattern leaves out the agent's own units"
     jobs = (action for action in actions if action not in (ServiceAction.ENABLE, ServiceAction.DISABLE))
     first_job = next(jobs, None)  # Only the first job meets the unit in its present state.
     if first_job is ServiceAction.RELOAD and not unit.is_active:
         return "it does not run"
-    is_down = unit.active_state in ("inactive", "deactivating", "failed")
-    has_crashed = unit.active_state == "failed" and not unit.stop_requested and unit.type != ONE_SHOT
-    if first_job is ServiceAction.RESTART and is_down and not has_crashed:
+    stays_down = is_stopped(unit.active_state, unit.type, stop_requested=unit.stop_requested)
+    if first_job is ServiceAction.RESTART and stays_down:
         return "it is stopped"
     return None
 

@@ -55,6 +55,7 @@ class _Verdict(NamedTuple):
     affected: tuple[str, ...] = ()
     culprits: tuple[str, ...] = ()
     """The other units for which the action has failed, although its own job has succeeded."""
+    survivors: tuple[int, ...] = ()
 
 
 class ActionRunner:
@@ -126,6 +127,7 @@ class ActionRunner:
             verdict.affected,
             journal_lacks_cause=excerpt.lacks_cause,
             began=began.isoformat(timespec="microseconds").replace("+00:00", "Z"),
+            survivors=verdict.survivors,
         )
         self.result_counts[action, status] += 1
         fields = {
@@ -207,6 +209,8 @@ class ActionRunner:
             affected = await find_affected(self._manager, verb, unit, before, may_fail)
         else:  # After a restart by the agent, the restart policy looks at each of the other services by itself.
             affected = AffectedUnits(verb)
+        restarted = [unit, *affected.running] if action is ServiceAction.RESTART and replace else []
+        old_pids = await self._list_processes(restarted)
         async with self._explain_timeout([unit, *affected.names]):
             if action is ServiceAction.RESTART and not replace:
                 job_result = await self._restart_if_running(unit, timeout, before)
@@ -220,14 +224,17 @@ class ActionRunner:
             time_left = deadline - self._clock.monotonic()
             async with self._explain_timeout(affected.names):
                 propagation = await wait_for_affected(self._manager, affected, time_left, self._find)
+        survivors = tuple(sorted(old_pids & await self._list_processes(restarted)))
         # The unit itself is judged after that wait, since it may have failed meanwhile.
         if fault := await self._find_fault(action, unit, job_result):
-            return fault
+            # After another result, such as `canceled`, systemd may not have tried to stop the processes.
+            return fault._replace(survivors=survivors) if job_result in ("done", "failed") else fault
         services = tuple(short_name(name) for name in affected.names if self._find(name))
         if propagation.failure:
-            return _Verdict(ActionStatus.FAILED, propagation.failure, services, propagation.culprits)
+            return _Verdict(ActionStatus.FAILED, propagation.failure, services, propagation.culprits, survivors)
         effects = await self._describe_effects(action, unit, before, list(affected.running))
-        return _Verdict(ActionStatus.DONE, Message.join("; ", filter(None, (effects, propagation.note))), services)
+        detail = Message.join("; ", filter(None, (effects, propagation.note)))
+        return _Verdict(ActionStatus.DONE, detail, services, survivors=survivors)
 
     @asynccontextmanager
     async def _explain_timeout(self, names: Sequence[str]) -> AsyncIterator[None]:
@@ -296,7 +303,8 @@ class ActionRunner:
         cause = ""
         if (now := self._find(unit)) is not None and now.active_state == "failed":
             cause = describe_cause(now, (await self._details(unit)).exit_description)
-        return messages.describe_stop(unit, before, others, cause, await self._list_processes(unit))
+        left_pids = sorted(await self._list_processes([unit])) if now is None or now.has_ended else []
+        return messages.describe_stop(unit, before, others, cause, left_pids)
 
     async def _details(self, unit: str) -> UnitDetails:
         """The details of a unit. Empty if systemd does not answer: they only explain a result."""
@@ -305,13 +313,14 @@ class ActionRunner:
         except AgentError:
             return UnitDetails()
 
-    async def _list_processes(self, unit: str) -> list[int]:
-        """The processes of a unit that is stopped. systemd refuses the call if it has unloaded the unit."""
-        known = self._find(unit)
-        if known is None or known.has_ended:
-            with suppress(AgentError):
-                return await self._manager.list_processes(unit)
-        return []
+    async def _list_processes(self, units: Sequence[str]) -> set[int]:
+        """The processes of units, as far as systemd answers."""
+        pids: set[int] = set()
+        with suppress(AgentError):
+            for unit in units:
+                with suppress(NotFound):  # systemd has unloaded it.
+                    pids.update(await self._manager.list_processes(unit))
+        return pids
 
 
 def _has_crashed(unit: Unit | None) -> bool:

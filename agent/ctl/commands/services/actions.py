@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from agent.ctl.client.api import request
 from agent.ctl.client.service_decoding import to_results
 from agent.ctl.client.service_lookup import list_rows
@@ -9,6 +11,7 @@ from agent.ctl.commands.services import action_views as views
 from agent.ctl.commands.services.compat import explain_patterns
 from agent.ctl.commands.services.results import ActionReport
 from agent.ctl.commands.services.rolling.restart import restart_rolling
+from agent.ctl.commands.services.selection import HeadServices, find_services
 from agent.ctl.commands.services.settling import wait_to_settle
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
@@ -17,6 +20,8 @@ from agent.services.wire import CHANGE_SERVICES, ActionStatus, ServicesRequest
 
 ADDED_BY_NOW = {"enable": "start", "disable": "stop"}
 """The action that --now adds to another one."""
+_PREVIEW_TIMEOUT = 5.0
+"""Seconds. A head that does not answer must not delay the question for long."""
 
 
 def restart(arguments: Arguments) -> AnyResult:
@@ -27,10 +32,19 @@ def restart(arguments: Arguments) -> AnyResult:
         raise CliError("--wait works only with --rolling", ExitStatus.USAGE)
     if arguments.rolling:
         return restart_rolling(arguments)
-    return run_action(arguments)
+    return run_action(arguments, arguments.previewed)
 
 
-def run_action(arguments: Arguments) -> Result[ActionReport]:
+def preview_restart(arguments: Arguments) -> Result[HeadServices]:
+    """Look the services up on one head, before a restart on all heads. Raises CliError."""
+    agent = replace(arguments.agent, timeout=arguments.timeout or _PREVIEW_TIMEOUT)
+    services = find_services(agent, arguments.service)
+    if services.unknown:  # The agent will refuse the whole request.
+        services = HeadServices()
+    return Result(services, lambda _: (), json=None, changed=False)
+
+
+def run_action(arguments: Arguments, planned: HeadServices | None = None) -> Result[ActionReport]:
     """Start, stop, restart, reload, enable or disable services.
 
     Failed if systemd's job failed. Degraded if a service was started and did not stay up, or if the
@@ -52,7 +66,7 @@ def run_action(arguments: Arguments) -> Result[ActionReport]:
     settled = wait_to_settle(agent, reply.data, restarts_before, arguments.settle)
     raw_results = [settled.update_result(raw) for raw in reply.raw_data]
     errors = {name: lines for found in settled.errors.values() for name, lines in found.items()}
-    report = ActionReport(action, to_results(raw_results), settled.ended, errors)
+    report = ActionReport(action, to_results(raw_results), settled.ended, errors, planned or HeadServices())
     changed = any(step.changed for _, step in report.steps)
     return Result(report, views.action_report, json=raw_results, exit_status=_decide_status(report), changed=changed)
 

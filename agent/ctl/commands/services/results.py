@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from agent.base.text.advice import Message
 from agent.ctl.client.service_decoding import ReceivedRow
+from agent.ctl.commands.services.selection import HeadServices
 from agent.services.wire import ActionResult, ActionStatus, ServiceDetails, ServiceResult
 
 
@@ -46,6 +47,8 @@ class ActionReport(Struct, frozen=True):
     """The services that ended soon after systemd had reported success."""
     errors: Mapping[str, Sequence[str]] = {}
     """The errors that the other services have logged meanwhile."""
+    planned: HeadServices = field(default_factory=HeadServices)
+    """The services as the plan of a restart on all heads has found them."""
 
     @property
     def steps(self) -> list[tuple[ServiceResult, ActionResult]]:

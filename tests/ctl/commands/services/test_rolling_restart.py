@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import signal
 import threading
 from collections import defaultdict
@@ -13,6 +14,7 @@ import pytest
 from msgspec import to_builtins
 
 from agent.base.text import advice
+from agent.base.text.service_names import find_units, is_pattern
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.service_decoding import to_details
 from agent.ctl.commands.services.rolling.readiness import check_restart
@@ -496,3 +498,72 @@ def test_ctrl_c_ends_it_and_names_the_heads_that_are_left(cluster: Cluster) -> N
     assert status == -signal.SIGINT
     assert [one.head for one in agent.requests if one.route == "POST /head/services"] == [None, TWO]
     assert "interrupted at rack-b. Not touched: rack-c" in session.output
+
+
+STANDBY = ok(details(**STOPPED_UNIT, file_state="disabled"))
+ON_ALL_HEADS = [["--all-heads"], ["--all-heads", "--rolling"]]
+
+
+def restart_with(cluster: Cluster, *words: str) -> Done:
+    with scripted(cluster.directory, cluster.answers()) as agent:
+        return ctl(agent.socket, "services", "restart", "--settle", "0", *words)
+
+
+@pytest.mark.parametrize("where", [[], ["--head", TWO], *ON_ALL_HEADS])
+def test_survivors_of_a_restart_are_only_a_note(cluster: Cluster, where: list[str]) -> None:
+    pids: list[int] = []
+    cluster.overrides["POST /head/services"] = lambda _: ok([acted(service("dns"), "restart", survivors=tuple(pids))])
+    words = ("services", "restart", "dns", "--settle", "0", "--yes", *where)
+    with scripted(cluster.directory, cluster.answers()) as agent:
+        usual = ctl(agent.socket, *words)
+        pids += [77, 78]
+        done = ctl(agent.socket, *words)
+    assert (done.returncode, done.stdout) == (ExitStatus.OK, usual.stdout)
+    assert "PID 77, 78" in done.stderr
+    assert "kill" not in done.stderr
+    assert "PID" not in usual.stderr
+
+
+@pytest.mark.parametrize("where", ON_ALL_HEADS)
+@pytest.mark.parametrize("name", ["dns", "alias"])
+def test_the_plan_names_a_standby_and_the_command_that_skips_it(cluster: Cluster, where: list[str], name: str) -> None:
+    cluster.before = {TWO: STANDBY, THREE: ok(details(**STOPPED_UNIT))}
+    cluster.overrides["GET /head/service/alias"] = cluster.answers()["GET /head/service/dns"]
+    cluster.overrides["GET /head/service/agent"] = ok(details(name=SERVICE_UNIT))
+    lines = restart_with(cluster, name, "agent", *where).stderr.splitlines()
+    (note,) = [line for line in lines if "not enabled" in line]
+    assert ("rack-b" in note, cluster.restarted) == (True, [])
+    (advice,) = [line for line in lines if "cw-headctl --all-heads" in line]
+    *options, pattern, own_unit = shlex.split(advice.rpartition("services restart")[2])
+    units = {unit: unit for unit in ("dns.service", "dns6.service")}
+    assert (is_pattern(pattern), find_units(pattern, units)) == (True, ["dns.service"])
+    assert (options, own_unit) == (where[1:], "agent")
+
+
+@pytest.mark.parametrize("where", ON_ALL_HEADS)
+@pytest.mark.parametrize("result", ["done", "skipped", "failed"])
+def test_the_result_names_a_standby_that_was_started(cluster: Cluster, where: list[str], result: str) -> None:
+    cluster.before[TWO] = STANDBY
+    cluster.results[TWO] = result
+    done = restart_with(cluster, "dns", "--yes", *where)
+    assert (f"cw-headctl --head {TWO} services stop dns" in done.stderr) is (result == "done")
+    assert "not enabled" not in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("names", "fields", "plan"),
+    [
+        (["d*"], STOPPED_UNIT | {"file_state": "disabled"}, "skip"),
+        (["d*"], FAILED_UNIT | {"stop_requested": True}, "skip"),
+        (["d*"], FAILED_UNIT | {"type": "oneshot"}, "skip"),
+        (["d*"], {"name": SERVICE_UNIT}, "skip"),
+        (["d*"], FAILED_UNIT, "restart"),
+        (["dns", "d*"], STOPPED_UNIT, "restart"),
+    ],
+)
+def test_the_plan_announces_no_restart_that_a_pattern_skips(cluster: Cluster, names, fields, plan: str) -> None:
+    cluster.before[TWO] = ok(details(**fields))
+    shown = cluster.restart(*names, "--yes", "--settle", "0").stderr
+    assert ["rack-b", plan] in [line.split()[:2] for line in shown.splitlines()]
+    assert ("rack-b: restarting" in shown) is (plan == "restart")
+    assert "not enabled" not in shown

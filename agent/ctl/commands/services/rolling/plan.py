@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.host.names import ETCD_UNIT
 from agent.base.text.advice import Message, Text, ctl
-from agent.base.text.remote_advice import direct_to_head
-from agent.base.text.service_names import is_pattern
 from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster, head_label, request_roster
-from agent.ctl.client.service_lookup import UnknownServiceError, get_services
 from agent.ctl.commands.services.compat import check_can_roll
-from agent.ctl.commands.services.rolling.results import HeadPlan, HeadServices, RollingPlan, SkipReason
+from agent.ctl.commands.services.rolling.results import HeadPlan, RollingPlan, SkipReason
+from agent.ctl.commands.services.selection import HeadServices, find_services
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.heads.wire import HeadSummary
 
@@ -36,7 +33,7 @@ def _plan_head(agent: AgentEndpoint, roster: Roster, uid: str, head: HeadSummary
         return HeadPlan(uid, label, agent, HeadServices(), skip_reason)
     try:
         _check_head(agent, head, names)
-        services = _find_services(agent, names)
+        services = find_services(agent, names)
     except CliError as err:
         raise _refusal(err, uid, label, has_quorum=roster.has_quorum) from None
     if not services.names:
@@ -59,28 +56,6 @@ def _check_head(agent: AgentEndpoint, head: HeadSummary, names: Sequence[str]) -
     if head.state == "down":
         raise CliError("it is down, so it cannot serve while the others restart")
     check_can_roll(agent, head.version, names)
-
-
-def _find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
-    """Look the names up on one head. Raises CliError if the state of a service is not known."""
-    unknown = {}
-    before = {}
-    includes_etcd = False
-    for name in names:
-        try:
-            found = get_services(agent, [name], "restart")
-        except UnknownServiceError as err:
-            unknown[name] = direct_to_head(err.message, agent.head)
-            continue
-        for details in found:
-            service = details.decode().service
-            before[service.name] = service
-            if service.unit == ETCD_UNIT and not is_pattern(name):
-                includes_etcd = True
-    for service in before.values():
-        if service.state == "unknown":
-            raise CliError(Message("{}: {}", service.name, service.explanation))
-    return HeadServices([name for name in names if name not in unknown], unknown, before, includes_etcd)
 
 
 def _check_names_known(heads: Sequence[HeadPlan]) -> None:

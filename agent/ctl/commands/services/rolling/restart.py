@@ -54,7 +54,8 @@ class _Restarter:
         waiting = self._progress.select(RestartState.UNTOUCHED)
         while waiting and not self._progress.first_failed:
             head = waiting.pop(0)
-            eprint(f"{head.plan.label}: restarting {', '.join(head.plan.services.names)}")
+            if head.plan.services.selected:  # Otherwise its agent only confirms that it skips them.
+                eprint(f"{head.plan.label}: restarting {', '.join(head.plan.services.names)}")
             try:
                 self._restart(head)
                 if head.state is not RestartState.FAILED:
@@ -103,6 +104,7 @@ class _Restarter:
         body = ServicesRequest("restart", plan.services.names)
         reply = request(plan.agent, CHANGE_SERVICES, body, doing="restart", partial=(502, 504))
         results = to_results(reply.raw_data)
+        head.results = results
         head.raw_results = reply.raw_data
         head.changed = any(service.changed for service in results)
         return results

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
 
 from msgspec import Struct
 
-from agent.base.text.advice import Message, Text
+from agent.base.text.advice import Text
 from agent.ctl.client.connection import AgentEndpoint
-from agent.services.wire import Service
+from agent.ctl.commands.services.selection import HeadServices
+from agent.services.wire import ServiceResult
 
 
 class SkipReason(StrEnum):
@@ -19,24 +20,6 @@ class SkipReason(StrEnum):
     MAINTENANCE = "it is in maintenance"
     NO_AGENT = "it has no agent"
     NO_SERVICE = "it has no such service"
-
-
-class HeadServices(Struct, frozen=True):
-    """What the names on the command line mean on one head."""
-
-    names: list[str] = []
-    """The names and patterns that mean a service of this head."""
-    unknown: Mapping[str, Message] = {}
-    """The other names, each with its error."""
-    before: Mapping[str, Service] = {}
-    """The services before the restart, by name."""
-    includes_etcd: bool = False
-    """The head's etcd is among them. A pattern leaves that out."""
-
-    @property
-    def is_serving(self) -> bool:
-        """Whether one of the services worked before the restart."""
-        return any(service.status == "up" and service.state != "unhealthy" for service in self.before.values())
 
 
 class HeadPlan(Struct, frozen=True):
@@ -77,6 +60,7 @@ class HeadRestart(Struct):
     plan: HeadPlan
     state: RestartState = RestartState.UNTOUCHED
     detail: Text = ""
+    results: Sequence[ServiceResult] = ()
     raw_results: Sequence[object] = ()
     """The data of POST /head/services, for --json."""
     changed: bool = False
