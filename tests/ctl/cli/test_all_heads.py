@@ -52,6 +52,24 @@ def test_the_first_head_may_have_no_table() -> None:
     assert merge_results({ONE: DEGRADED, TWO: FINE}, {ONE: "a", TWO: "b"}).for_pipe()[0].columns == ("head", "name")
 
 
+@pytest.mark.parametrize(
+    ("first", "second", "lines"),
+    [
+        ("x", "x y", ["HEAD X Y", "a x -", "b x y"]),
+        ("x y", "x", ["HEAD X Y", "a x y", "b x -"]),
+        ("x y", "x z", ["HEAD X Y Z", "a x y -", "b x - z"]),
+        ("x y z", "x z", ["HEAD X Z Y", "a x z y", "b x z -"]),
+        ("head", "head", ["HEAD HEAD", "a head", "b head"]),
+    ],
+)
+def test_columns_are_merged_by_name(first: str, second: str, lines: list[str]) -> None:
+    def make_result(columns: str) -> AnyResult:
+        return Result(columns.split(), lambda names: [Table(names, [names])], json=None)
+
+    merged = merge_results({ONE: make_result(first), TWO: make_result(second)}, {ONE: "a", TWO: "b"})
+    assert [" ".join(line.split()) for line in format_result(merged, io.StringIO())] == lines
+
+
 def stored(name: str) -> dict[str, object]:
     return {"filename": name, "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
 
