@@ -143,14 +143,15 @@ class Doctor:
         if local:
             return report
         backup = structs.replace(report.backup, path=None) if report.backup else None
-        return structs.replace(report, findings=tuple(redact_paths(report.findings)), backup=backup)
+        findings = tuple(redact_paths(finding, report.uid) for finding in report.findings)
+        return structs.replace(report, findings=findings, backup=backup)
 
-    async def ignore(self, finding_id: str) -> tuple[Finding, bool]:
+    async def ignore(self, finding_id: str, *, local: bool = True) -> tuple[Finding, bool]:
         """Ignore a present finding. Returns it, and whether it counted until now.
 
-        Raises NotFound, or Unavailable if the disk fails.
+        It has paths of this head only if `local`. Raises NotFound, or Unavailable if the disk fails.
         """
-        await self.examine(local=True)
+        report = await self.examine(local=True)
         async with self._lock:
             ignored, shown = await self._ignored.load(), self._last_run[1].findings if self._last_run else ()
             named = self._find_named(finding_id, ignored)
@@ -167,6 +168,8 @@ class Doctor:
         self._wake.set()
         if not finding.ignored:
             log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
+        if not local:
+            finding = redact_paths(finding, report.uid)
         return replace(finding, ignored=True), not finding.ignored
 
     async def unignore(self, finding_id: str) -> None:

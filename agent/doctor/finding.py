@@ -6,13 +6,13 @@ cw-headctl imports this module. It uses no library, so that `doctor` works where
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
 from agent.base.api.wire import steps_of
-from agent.base.text.advice import AdviceStep, Command, Message, Part, Text
+from agent.base.text.advice import AdviceStep, Command, Message, Part, Text, ctl, head
 
 THIS_HEAD = "this head"
 """The subject of findings about the head that reports them."""
@@ -23,6 +23,7 @@ ETCD_VERSION_CHECK = "etcd version"
 _PATH = re.compile(r"(?<![\w:/.~-])/[^\s,;:()'\"`]+")
 """An absolute path in a text from elsewhere, such as the error of a program, but not that of a URL."""
 _REDACTED_PATH = "(a path of that head)"
+_REDACTED_COMMAND = "(a command that only that head shows)"
 
 
 class Level(StrEnum):
@@ -199,28 +200,36 @@ def sort_for_reading(findings: Iterable[Finding]) -> list[Finding]:
     )
 
 
-def redact_paths(findings: Sequence[Finding]) -> list[Finding]:
+def redact_paths(finding: Finding, self_uid: str) -> Finding:
     """Replace the paths of this head. Callers on the network get findings without them."""
-    return [
-        replace(
-            reword(finding, detail=_redact_message(finding.description), todo=_redact_message(finding.advice)),
-            subject=_redact(finding.subject),
-            command=None if _PATH.search(finding.command or "") else finding.command,
-            journal=tuple(map(_redact, finding.journal)),
-            items=tuple(map(_redact, finding.items)),
-        )
-        for finding in findings
-    ]
+    advice = finding.advice
+    hides_command = bool(_PATH.search(finding.command or ""))
+    hides_step = any(map(_has_path, [*finding.description.commands, *advice.commands]))
+    if finding.level is not Level.OK and (hides_command or hides_step):
+        # The other steps go too: they may do harm without the missing one.
+        advice = Message("to see the steps with their paths, run on {}: {}", head(self_uid), ctl("status", on=self_uid))
+    return replace(
+        reword(finding, detail=_redact_message(finding.description), todo=_redact_message(advice)),
+        subject=_redact(finding.subject),
+        command=None if hides_command else finding.command,
+        journal=tuple(map(_redact, finding.journal)),
+        items=tuple(map(_redact, finding.items)),
+    )
+
+
+def _has_path(command: Command) -> bool:
+    return any(_PATH.search(word) for step in (command, *command.chained) for word in step.words)
 
 
 def _redact_message(message: Message) -> Message:
     def redact(part: Part | Command) -> Part | Command:
         if isinstance(part, Command):
-            return part.rewrite(lambda words: [_REDACTED_PATH if _PATH.search(word) else word for word in words])
+            return part
         if part.kind == "path":
             return Part("name", _REDACTED_PATH)
         return Part("name", _redact(part.text)) if part.kind == "name" else part
 
+    message = message.map_commands(lambda command: _REDACTED_COMMAND if _has_path(command) else command)
     return Message.of(*map(redact, message.parts))
 
 

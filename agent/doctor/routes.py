@@ -11,7 +11,7 @@ from agent.base.api.wire import Changed
 from agent.base.threads import JOURNAL_READER
 from agent.doctor import support_data
 from agent.doctor.doctor import Doctor
-from agent.doctor.finding import Finding, redact_paths
+from agent.doctor.finding import Finding
 from agent.doctor.wire import (
     COLLECT_SUPPORT_FILES,
     FOLLOW_REPORT,
@@ -51,10 +51,8 @@ async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
 async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Finding]:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
-    finding, changed = await doctor.ignore(request.path_param("id"))
+    finding, changed = await doctor.ignore(request.path_param("id"), local=request.caller.local)
     request.record_outcome(changed=changed)
-    if not request.caller.local:
-        (finding,) = redact_paths([finding])
     return Result(replace(finding, journal=()), meta=Changed(changed=changed))
 
 

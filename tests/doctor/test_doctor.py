@@ -9,6 +9,8 @@ import pytest
 
 from agent.base.errors import AgentError, TimedOut, Unavailable
 from agent.base.jobs.loops import Loops
+from agent.base.text.advice import Command, Message, Text, command, ctl
+from agent.base.text.remote_advice import direct_to_head
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import Level, failed, ok
 from agent.doctor.ignored import IgnoredFindings
@@ -170,6 +172,31 @@ async def test_only_local_callers_get_paths(local: object, detail: str) -> None:
     )
     report = await doctor_of.examine(local=bool(local))
     assert report.findings[0].detail == detail
+
+
+CHGRP = command("chgrp", "agent", "/srv/a b")
+
+
+@pytest.mark.parametrize(
+    ("detail", "todo", "line"),
+    [
+        ("it is odd", Message("run `{}`", CHGRP), CHGRP),
+        ("it is odd", Message("run `{}`, then `{}`", command("sync"), CHGRP), None),
+        ("it is odd", Message("run `{}`", command("sync").then(command("dd", "of=/srv/a"))), None),
+        ("it is odd", "mend it", CHGRP),
+        (Message("it is odd. Run `{}`", CHGRP), "mend it", None),
+    ],
+)
+async def test_for_a_command_with_a_path_the_reader_is_sent_to_that_head(
+    detail: Text, todo: Text, line: Command | None
+) -> None:
+    given = failed("a", "this head", detail, todo, cause="odd", command=line)
+    doctor = made(check("a", giving(DoctorCheckResult([given]))))
+    (finding,) = (await doctor.examine(local=False)).findings
+    shown = direct_to_head(Message.of(finding.description, finding.advice), "u")
+    assert shown.commands == [ctl("status", on="u")]  # With --head, it would print this advice again.
+    assert "/srv" not in repr(finding)
+    assert "/srv" not in repr(await doctor.ignore(finding.id, local=False))
 
 
 @pytest.mark.expects_bug

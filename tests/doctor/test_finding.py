@@ -39,5 +39,5 @@ def test_sizes_use_the_largest_unit_that_fits(size: int, text: str) -> None:
     ("line", "shown"), [(command("chmod", "g+rx", "/srv/a b"), False), (ctl("database", "clean"), True)]
 )
 def test_callers_on_the_network_get_no_command_with_a_path(line, shown):
-    (finding,) = redact_paths([warning("a", "b", "it is odd", "mend it", cause="odd", command=line)])
+    finding = redact_paths(warning("a", "b", "it is odd", "mend it", cause="odd", command=line), "u")
     assert finding.command == (str(line) if shown else None)
