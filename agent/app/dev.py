@@ -22,17 +22,17 @@ from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER, Mode, SystemdAccess
 from agent.log.sanitize import print_sanitized
 from agent.systemd.bus import IMPORT_ERROR
-from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
+from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY, SIMULATION_HINT
 from agent.systemd.unit_tracker import SYSTEM_BUS
 from agent.tls.key_files import CLIENT_CA_FILE
 from agent.web.access.dev_refusals import curl_on_socket
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""
-_SERVICES = {
+_SERVICES: dict[SystemdAccess, Text] = {
     SystemdAccess.USER: "those of your own systemd (systemctl --user)",
     SystemdAccess.READ_ONLY: "those of the system, read-only: you have no systemd of your own on D-Bus",
-    SystemdAccess.NONE: f"none: {NO_SYSTEMD}",
+    SystemdAccess.NONE: Message("none: {}; {}", NO_SYSTEMD, SIMULATION_HINT),
 }
 
 RunDaemon = Callable[[Path, LiveConfig, Callable[[], None]], int]

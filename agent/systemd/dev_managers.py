@@ -9,13 +9,14 @@ from typing import Any
 from typing_extensions import override
 
 from agent.base.errors import Forbidden
-from agent.base.text.advice import Message
+from agent.base.text.advice import Message, command
 from agent.config.mode import SystemdAccess
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import SystemdDisconnected, UnitEvent
 
 NO_SYSTEMD = "there is no systemd on this machine"
+SIMULATION_HINT = Message("for simulated services, run in a checkout: {}", command("make", "run"))
 READ_ONLY = "with --dev, the agent only shows the system's units"
 
 
@@ -52,8 +53,7 @@ class AbsentUnitManager(SystemdUnitManager):
 
     @override
     async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
-        todo = "for services, use a machine with systemd"
-        on_event(SystemdDisconnected(NO_SYSTEMD, Message("{}, and {}", todo, self.todo) if self.todo else todo))
+        on_event(SystemdDisconnected(NO_SYSTEMD, SIMULATION_HINT))
         await asyncio.Event().wait()
 
 

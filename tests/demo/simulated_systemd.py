@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -14,7 +15,7 @@ from dbus_fast.errors import DBusFastError
 from tests.demo.demo_site import END_WITH_PARENT, TIMEOUT
 from tests.demo.dev_services import DevServices
 from tests.demo.services import WITHOUT_RESTART
-from tests.demo.simulation_setup import SimulationUnavailable
+from tests.demo.simulation_setup import SimulationUnavailable, describe_bus_failure
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Spec
@@ -61,7 +62,7 @@ def simulate_services(directory: Path) -> Iterator[DevServices]:
             stack.callback(bus.stop)
             asyncio.run_coroutine_threadsafe(_boot(systemd), loop).result(TIMEOUT)
         except (AssertionError, DBusFastError, EOFError, OSError) as err:
-            raise SimulationUnavailable(f"a working dbus-daemon, which needs a user with a name ({err!r})") from err
+            raise SimulationUnavailable(describe_bus_failure(os.geteuid(), err)) from err
         stack.callback(lambda: asyncio.run_coroutine_threadsafe(_shut_down(systemd), loop).result(TIMEOUT))
         yield DevServices(
             units=tuple(_DESCRIPTIONS),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import os
+import pwd
 import re
 import shutil
 import subprocess
@@ -24,6 +25,15 @@ def prepare_simulation(work: Path) -> None:
     _check_packages()
     if importlib.util.find_spec("dbus_fast") is None:
         sys.path.append(str(_find_library(work)))
+
+
+def describe_bus_failure(uid: int, err: Exception) -> str:
+    """Return what the simulation needs, after the bus of this user has failed to start."""
+    try:
+        pwd.getpwuid(uid)
+    except KeyError:
+        return f"a user with a name: dbus-daemon refuses uid {uid}, which is not in /etc/passwd"
+    return f"a working dbus-daemon: {str(err) or 'it does not answer'}"
 
 
 def _check_packages() -> None:
