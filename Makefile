@@ -14,6 +14,7 @@ pip_install = packaging/scripts/with-pip $(python) $(python) -m pip install --qu
 # The Python that runs an installed agent. On RHEL 9, /usr/bin/python3 is too old.
 find_python = python=$$(packaging/scripts/find-python)
 rhel := $(shell packaging/scripts/rhel-release)
+newest_python = 3.15
 TESTS =
 # The number of test files that run at the same time. Most tests wait.
 workers = $(shell expr $$(nproc) + 2)
@@ -149,6 +150,10 @@ build/rhel-9: tests/setup/fetch-rhel-9 | build/sqlite-3.34 .venv/release
 	$(say) 'Fetching the Python and the GLib of RHEL 9'
 	@tests/setup/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
 
+build/python-%: tests/setup/fetch-python packaging/locks/dev.lock
+	$(say) 'Fetching Python $*'
+	@tests/setup/fetch-python $@ $* $(or_leave_out)
+
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
 	@tests/setup/fetch-program $@ /usr/bin promtool prometheus $(or_leave_out)
@@ -257,12 +262,14 @@ test-vm: quick-setup build/vm-debian man
 
 test-patient test-rare test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
 test-patient test-against-release: build/api-tools/installed build/ansible/installed
-test-patient:
+test-patient: build/python-$(newest_python)
 	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
 	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or rare)' \
 	    --ignore tests/database/test_daily_backup.py tests/records tests/database tests/compat tests/releases/test_state.py
+	$(say) 'The commands and the description of the API on Python $(newest_python)'
+	@[ ! -e $< ] || tests/with-tmp $</bin/python -m pytest -q tests/ctl/snapshots tests/web/routes/test_openapi.py
 
 # A step of a release, and not of CI: someone must judge each failure.
 test-against-release: setup

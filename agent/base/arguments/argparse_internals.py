@@ -38,8 +38,14 @@ def get_parent_prog(commands: Subparsers) -> str:
 
 
 def add_usage(formatter: argparse.HelpFormatter, parser: ArgumentParser, actions: Sequence[Action]) -> None:
-    """Add the usage of some actions of a parser. It shows which of them exclude each other."""
-    formatter.add_usage(None, actions, parser._mutually_exclusive_groups)
+    """Add the usage of some actions of a parser. It shows which options exclude each other."""
+    # How argparse shows a group with a positional argument depends on the version of Python.
+    groups = [
+        group
+        for group in parser._mutually_exclusive_groups
+        if all(action.option_strings for action in group._group_actions)
+    ]
+    formatter.add_usage(None, actions, groups)
 
 
 class HookedParser(ArgumentParser):
