@@ -218,7 +218,8 @@ def redact_paths(finding: Finding, self_uid: str) -> Finding:
 
 
 def _has_path(command: Command) -> bool:
-    return any(_PATH.search(word) for step in (command, *command.chained) for word in step.words)
+    words = [*command.words, *(word for chained in command.chained for word in chained.words)]
+    return any(map(_PATH.search, words))
 
 
 def _redact_message(message: Message) -> Message:
