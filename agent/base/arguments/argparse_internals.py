@@ -72,6 +72,10 @@ class HookedParser(ArgumentParser):
 class WrappingFormatter(argparse.HelpFormatter):
     """Wraps a text of one line, and keeps a text of several lines as it is. An option is never broken."""
 
+    def _set_color(self, color: bool, **options: Any) -> None:  # noqa: FBT001
+        """Python 3.14 would colour the usage by standard output, even if it goes to a redirected standard error."""
+        super()._set_color(color=False, **options)  # type: ignore[misc]
+
     def _split_lines(self, text: str, width: int) -> list[str]:  # type: ignore[explicit-override]
         return textwrap.wrap(text, width, break_on_hyphens=False)
 

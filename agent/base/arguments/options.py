@@ -66,6 +66,7 @@ class OptionParser(HookedParser):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
+        self.color = False  # The default of argparse changed in Python 3.14.
         self.register("action", None, _Value)
         self.register("action", "store_true", _Flag)
         self.typed_values: Sequence[str] = ()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -160,3 +162,10 @@ def test_every_group_knows_the_same_words(groups, words):
     for group in groups.split():
         commands = subcommands(PARSERS[group])
         assert len({commands[word] for word in words.split()}) == 1, group
+
+
+def test_argparse_adds_no_colours() -> None:
+    argv = ["env", "PYTHON_COLORS=1", sys.executable, "-m", "agent.ctl", "heads", "evict"]
+    error = subprocess.run(argv, capture_output=True, text=True, check=False).stderr
+    assert error.startswith("usage: cw-headctl heads evict")
+    assert "\x1b" not in error
