@@ -30,17 +30,23 @@ def request(unix: Path, path: str, *options: str):
 
 
 def test_everything_but_services_works_and_they_say_what_to_install(python, tmp_path):
+    if python.resolve() == Path("/usr/bin/python3").resolve():
+        packages = "apt-get install python3-gi python3-systemd"
+        next_step = f"--system-site-packages --without-pip {python.parents[1]}"
+    else:  # The distribution has no bindings for this Python.
+        packages = "apt-get install gcc"
+        next_step = f"{python} -m pip install 'PyGObject"
     with started(configure(tmp_path), python=python) as daemon:
         assert daemon.heard() == {"READY": "1"}
         assert request(daemon.unix, "/heads")[0] == 200
         for options in ((), ("-d", '{"services": ["httpd"], "status": "start"}')):
             status, body = request(daemon.unix, "/head/services", *options)
             assert (status, body["code"]) == (503, "systemd-away")
-            assert "apt-get install python3-gi python3-systemd" in body["reason"]
-            assert f"--system-site-packages --without-pip {python.parents[1]}" in body["reason"]
+            assert packages in body["reason"]
+            assert next_step in body["reason"]
         findings = request(daemon.unix, "/head/doctor")[1]["data"]["findings"]
         (finding,) = [finding for finding in findings if finding["check"] == "systemd"]
-        assert "python3-gi" in finding["todo"]
+        assert packages in finding["todo"]
         daemon.signal(signal.SIGTERM)
         assert daemon.heard() == {"STOPPING": "1"}
         status, logged = daemon.ended()

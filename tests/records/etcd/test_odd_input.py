@@ -25,7 +25,8 @@ from agent.records.record import Kind, Record
 from agent.records.sqlite import archive
 from tests.support.waiting import wait_for
 
-DEEP = b"[" * 100_000 + b"]" * 100_000
+DEEP = b"[" * 400_000 + b"]" * 400_000
+"""Since Python 3.14, only the size of the stack limits the depth."""
 NESTED = b'{"a": ' + DEEP + b"}"
 
 

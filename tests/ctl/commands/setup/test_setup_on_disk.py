@@ -32,7 +32,7 @@ import itertools, os, subprocess, sys
 from argparse import Namespace
 from pathlib import Path
 # The chroot has no modules for a late import.
-import agent.tokens.ssh_keys, argcomplete.shell_integration, encodings.idna, encodings.utf_8_sig
+import agent.tokens.ssh_keys, argcomplete.shell_integration, encodings.idna, encodings.utf_8_sig, urllib.request
 from agent.config import load
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
