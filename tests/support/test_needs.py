@@ -38,7 +38,7 @@ def test_misses_a_script(tmp_path): subprocess.run([tmp_path / "script"])
 
 def run(directory: Path, ci: str) -> list[str]:
     (directory / "test_some.py").write_text(TESTS)
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers = release\n")
+    (directory / "pytest.ini").write_text("[pytest]\nmarkers = release\nfilterwarnings = ignore:::gi.overrides\n")
     environment = os.environ | {"CI": ci, "PYTHONPATH": str(CHECKOUT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     argv = [sys.executable, "-m", "pytest", "-q", "-p", "tests.support.needs", f"--basetemp={directory / 'tmp'}"]
     done = subprocess.run(argv, cwd=directory, env=environment, capture_output=True, text=True, check=False)
