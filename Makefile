@@ -68,8 +68,8 @@ help:
 quick-setup: .venv/installed
 setup: quick-setup release-packages
 ifneq ($(installs),)
-quick-setup: build/lib/installed build/kernel/vmlinuz build/etcd
-setup: build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
+quick-setup: build/lib/installed build/etcd
+setup: build/kernel/vmlinuz build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
 endif
 
 packages: $(if $(installs),build-packages)
@@ -228,6 +228,8 @@ lint: quick-setup
 
 # With a fixed seed, each run tries the same examples. A selection by TESTS= tries new ones.
 ifeq ($(TESTS),)
+# The quick tests wait less than the others, and each worker must collect all tests.
+test: workers = $(shell expr $$(nproc) + 1)
 test: lint
 	$(say) 'Quick tests'
 	@$(pytest) $(parallel) --hypothesis-seed=0 --hypothesis-profile=quick -m 'not release'
@@ -269,7 +271,8 @@ test-patient: build/python-$(newest_python)
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or rare)' \
 	    --ignore tests/database/test_daily_backup.py tests/records tests/database tests/compat tests/releases/test_state.py
 	$(say) 'The commands and the description of the API on Python $(newest_python)'
-	@[ ! -e $< ] || tests/with-tmp $</bin/python -m pytest -q tests/ctl/snapshots tests/web/routes/test_openapi.py
+	@[ ! -e $< ] || tests/with-tmp $</bin/python -m pytest -q -m 'not rare' \
+	    tests/ctl/snapshots tests/web/routes/test_openapi.py
 
 # A step of a release, and not of CI: someone must judge each failure.
 test-against-release: setup
@@ -279,7 +282,7 @@ test-against-release: setup
 snapshots: quick-setup
 	@$(python) -m tests.ctl.snapshots
 
-record-answers: quick-setup
+record-answers: setup
 	@$(python) -m tests.ctl.snapshots.recorder $(SCENARIOS)
 
 record-release: setup

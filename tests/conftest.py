@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import gc
+import gettext
 import importlib.util
 import os
 import signal
@@ -32,6 +34,9 @@ collect_ignore.append("vm")  # `make test-vm` builds the machine, and names its 
 
 # A shell that runs this in the background may have it ignore Ctrl-C, and all that it starts with it.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# argparse searches the disk for a translation of each of its words, in each parser.
+gettext.find = functools.cache(gettext.find)
 
 # How long an example takes, or its making, says how busy the machine is and nothing of what is tested.
 settings.register_profile("busy", deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -19,6 +19,8 @@ from agent.ctl.display.errors import CliError, ExitStatus
 from tests.support.agents.daemon import ROOT, TIMEOUT, configure
 from tests.support.web import openapi_check
 
+pytestmark = pytest.mark.release
+
 ACTIVATE = """
 import os, sys
 os.dup2(0, 3)

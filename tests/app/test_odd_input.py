@@ -20,6 +20,8 @@ from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 DEEP = b"[" * 100_000 + b"]" * 100_000
 OTHER = uid(2)
 

@@ -6,8 +6,12 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from agent.app.startup import MAX_DELAY, START_WINDOW, UNDELAYED_STARTS, start_delay
 from tests.support.agents.daemon import ROOT
+
+pytestmark = pytest.mark.release
 
 
 def test_the_first_starts_are_not_delayed() -> None:

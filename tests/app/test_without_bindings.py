@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.agents.daemon import ROOT, TIMEOUT, configure, started
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(scope="module")
 def python(tmp_path_factory):

@@ -5,9 +5,12 @@ from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 
+import pytest
 from typing_extensions import is_typeddict
 
 import agent
+
+pytestmark = pytest.mark.release
 
 PACKAGE = Path(agent.__file__).parent
 

@@ -9,6 +9,8 @@ from agent.config import ConfigError, load, system_files
 from tests.support.agents.daemon import configure
 from tests.support.agents.local_head import LocalHead
 
+pytestmark = pytest.mark.release
+
 
 async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
     boot = tmp_path / "boot"

@@ -17,6 +17,8 @@ from tests.support.agents.daemon import WITHOUT_SERVICES, configure, started
 from tests.support.machine.disk_faults import unanswered
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.release
+
 
 def test_it_is_a_failure_with_the_advice_for_a_disk_unless_it_is_the_store_that_hangs(tmp_path):
     (own,), (other,) = (
@@ -25,7 +27,6 @@ def test_it_is_a_failure_with_the_advice_for_a_disk_unless_it_is_the_store_that_
     assert (own.level, own.cause, other.cause) == ("failed", "disk-hangs", "boot-not-updated")
 
 
-@pytest.mark.release
 @pytest.mark.root
 def test_the_doctor_of_the_command_names_it_instead_of_reading_it(tmp_path):
     with unanswered(tmp_path):

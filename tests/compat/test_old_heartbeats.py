@@ -18,6 +18,8 @@ from tests.support.agents.local_head import built_heads
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 REQUEST = b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 REFUSAL = {"success": False, "reason": "this path needs the header Upgrade: tcp", "code": "no-upgrade"}
 """What version 0.2 answers to the request for a WebSocket."""
@@ -62,7 +64,6 @@ async def test_an_old_head_is_heard_and_gets_no_data(pair):
         assert await reader.read() == b""
 
 
-@pytest.mark.release
 async def test_an_idle_connection_of_an_old_head_is_closed(pair):
     with log_lines() as lines:
         async with old_connection(*pair) as (reader, _, _):

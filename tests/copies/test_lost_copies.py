@@ -28,6 +28,7 @@ def upload(head: StoreHead, content: bytes, *words: str) -> Path:
     return head.root / json.loads(head.ctl("images", *words, file, "--json").stdout)["content"]["filename"]
 
 
+@pytest.mark.release
 def test_a_damaged_copy_on_another_head_is_no_copy(heads: list[StoreHead]) -> None:
     one, two, _ = heads
     path = upload(one, GOOD, "add", "compute")
@@ -39,6 +40,7 @@ def test_a_damaged_copy_on_another_head_is_no_copy(heads: list[StoreHead]) -> No
     assert (here.returncode, f"Damaged: {path.name}." in here.stdout) == (3, True)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_in_trash_meanwhile", [False, True])
 def test_to_go_back_to_a_changed_file_is_a_warning(heads: list[StoreHead], *, is_in_trash_meanwhile: bool) -> None:
     head, path = heads[0], heads[0].root / "old.img"
@@ -78,6 +80,7 @@ def test_the_trash_keeps_what_can_repair_a_copy(heads: list[StoreHead], *, has_o
     assert (path.read_bytes(), head.ask("/head/files/trash")["data"]) == (GOOD, [])
 
 
+@pytest.mark.release
 def test_the_undo_of_a_prune_names_a_damaged_file(heads: list[StoreHead]) -> None:
     head = heads[0]
     path = upload(head, GOOD, "add", "compute")
@@ -130,6 +133,7 @@ def test_a_file_behind_a_link_is_neither_missing_nor_a_failure(
     assert json.loads(one.ctl("images", "restore", prune, "--json").stdout)["missing"] == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_still_named", [True, False])
 def test_an_upload_that_was_registered_as_changed_gets_a_second_object(
     heads: list[StoreHead], *, is_still_named: bool
@@ -149,6 +153,7 @@ def test_an_upload_that_was_registered_as_changed_gets_a_second_object(
     assert head.ctl("images", "add", "third", path).returncode == 1
 
 
+@pytest.mark.release
 def test_the_size_of_a_file_in_the_store_is_shown_without_a_recorded_one(heads: list[StoreHead]) -> None:
     head = heads[0]
     (head.root / "vmlinuz").write_bytes(bytes(2048))
@@ -159,6 +164,7 @@ def test_the_size_of_a_file_in_the_store_is_shown_without_a_recorded_one(heads: 
         assert (shown.count("2.0 KiB"), shown.count("unknown")) == (1, 1), shown
 
 
+@pytest.mark.release
 def test_an_upload_that_is_patched_in_the_store_can_be_registered_again(heads: list[StoreHead]) -> None:
     one, two, _ = heads
     path = upload(one, GOOD, "add", "compute")
@@ -183,6 +189,7 @@ def test_an_upload_that_is_patched_in_the_store_can_be_registered_again(heads: l
         assert head.get("/image/second/content") == (200, NEW)
 
 
+@pytest.mark.release
 def test_the_sole_files_do_not_tell_whether_a_file_outside_a_store_exists(
     heads: list[StoreHead], tmp_path: Path
 ) -> None:

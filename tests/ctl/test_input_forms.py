@@ -18,7 +18,7 @@ from tests.support.systemd.unit_specs import Spec
 from tests.support.waiting import eventually
 from tests.support.web.http import client
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.release]
 
 DASHED = "3F2A9C0E-5B7D-4E1F-8A6B-2C4D9E0F1A3B"
 PLAIN = DASHED.replace("-", "").lower()

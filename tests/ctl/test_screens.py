@@ -33,6 +33,8 @@ from tests.support.ctl.running import (
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, refused, scripted
 from tests.support.ctl.terminal import at_terminal, on_screen
 
+pytestmark = pytest.mark.release
+
 REPAIR = advice.command("/opt/site/bin/repair", "--store", f"/srv/a. b, c/{'x' * 70}", "--now")
 FINE = ok("disk", "file store", "10 % used")
 DOWN = failed(

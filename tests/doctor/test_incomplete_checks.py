@@ -21,6 +21,8 @@ from agent.doctor.finding import THIS_HEAD
 from agent.heads.findings import name_checks
 from tests.copies.three_heads import StoreHead, three_heads
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def heads(tmp_path: Path) -> Iterator[list[StoreHead]]:

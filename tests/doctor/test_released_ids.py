@@ -54,6 +54,8 @@ from agent.tokens.findings import check_signing_key
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 DOWN = Unit("dhcpd.service", active_state="failed", result="exit-code", file_state="enabled")
 

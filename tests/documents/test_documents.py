@@ -17,6 +17,8 @@ from tests.support.documents import DOCUMENTS, MESSAGES, ROOT, Said, advice, anc
 from tests.support.web.routes import ROUTES
 from tests.support.web.routing import Routing
 
+pytestmark = pytest.mark.release
+
 ROUTER = Routing(ROUTES)
 TARGETS = set(re.findall(r"^([a-z][a-z-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 NAMED = {parser.prog.removeprefix("cw-headctl ") for parser in walk(build_parser())}

@@ -15,6 +15,8 @@ from agent.config.sections import SECTIONS, keys
 from agent.ctl.cli.command_tree import walk
 from agent.ctl.cli.parser import build_parser
 
+pytestmark = pytest.mark.release
+
 ROOT = Path(__file__).parents[2]
 NAMES = ("clusterware-head-agent.8", "cw-headctl.8", "head-agent.ini.5")
 ENVIRONMENT = {**os.environ, "LC_ALL": "C.UTF-8", "MANWIDTH": "100", "SOURCE_DATE_EPOCH": "1760000000"}

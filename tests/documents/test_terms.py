@@ -12,6 +12,8 @@ import pytest
 from agent.log.message_ids import EVENTS
 from tests.support.documents import DOCUMENTS, ROOT
 
+pytestmark = pytest.mark.release
+
 TERMS = {
     r"database(?:'s)? members?|members? of (?:the database|etcd)|part of the database": "etcd member",
     r"heads? (?:that|cannot) holds? the database": "etcd member, or voter",

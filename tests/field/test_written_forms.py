@@ -19,6 +19,8 @@ from agent.services.findings import find_own_patterns
 from agent.tls.site_trust import client_context
 from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready
 
+pytestmark = pytest.mark.release
+
 SHA256, SHA1 = hashlib.sha256().hexdigest(), hashlib.sha1(usedforsecurity=False).hexdigest()
 BOM = "\N{ZERO WIDTH NO-BREAK SPACE}"
 

@@ -22,6 +22,8 @@ from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:

@@ -25,6 +25,8 @@ from tests.support.fakes.file_service import FailLater, FilesSetup
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 TRASHED = "Files moved to the trash"
 RESTORED = "Files moved out of the trash"
 DELETED = "Files deleted permanently"

@@ -73,12 +73,14 @@ async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_statu
     assert await head.unused() == {"clock"}
 
 
+@pytest.mark.release
 async def test_the_status_tells_when_a_kickstart_file_downloads_a_deleted_image(head: LocalHead) -> None:
     (head.store / "node.ks").write_text("liveimg --url=http://h/image/gone/content")
     await head.answer("PATCH", "/bootconfig/boot", {"cmdline": "inst.ks=http://h/pxe/node.ks"})
     assert "boot names image gone in node.ks" in " ".join((await head.ctl("status")).stdout.split())
 
 
+@pytest.mark.release
 async def test_a_change_that_breaks_something_says_so(head: LocalHead) -> None:
     assert await warnings(head, "PATCH", "/image/compute", {"name": "node", "description": "renamed"}) == ""
     await head.answer("POST", "/repos", {"name": "rocky"})
@@ -99,6 +101,7 @@ async def test_a_change_that_breaks_something_says_so(head: LocalHead) -> None:
     assert "has no kernel any more" in await warnings(head, "PUT", "/bootconfig/boot", {"name": "boot"})
 
 
+@pytest.mark.release
 async def test_the_status_sees_a_damaged_store_without_a_scan(head: LocalHead) -> None:
     assert await failures(head) == {}
     (head.store / "root.img").write_bytes(b"12")
@@ -135,6 +138,7 @@ async def test_the_references_show_the_chain_of_text_files(head: LocalHead, tmp_
     assert await unused_after_min_age(head) == {"live.img"}
 
 
+@pytest.mark.release
 async def test_guessed_references_are_listed_and_marked(head: LocalHead) -> None:
     (head.store / "attic").mkdir()
     (head.store / "node.ks").write_text("# tools.tar\ncurl http://head1/tools.tar $distro.img\n# spare.iso old.ks\n")

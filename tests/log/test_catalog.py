@@ -14,6 +14,8 @@ from agent.log.message_ids import EVENTS, MESSAGE_IDS
 from agent.log.sentence import PLACEHOLDER
 from tests.log.log_calls import AGENT, LogCall, lent_loggers, log_calls
 
+pytestmark = pytest.mark.release
+
 CATALOGS = sorted((AGENT.parent / "systemd").glob("*.catalog"))
 ALWAYS = frozenset({"head_uid"})
 """Fields that every line in the journal has."""

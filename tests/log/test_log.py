@@ -17,6 +17,8 @@ from agent.log.journald import build_fields, encode_datagram
 from agent.log.message_ids import MESSAGE_IDS
 from agent.log.sentence import Wording
 
+pytestmark = pytest.mark.release
+
 ROOT = Path(__file__).parents[2]
 REWORDED = """from agent.log.sentence import Wording
 log.info('Change applied', changed=0, wording=Wording('Nothing changed', '{changed:#file}'))"""

@@ -11,6 +11,8 @@ from threading import Event, Thread
 
 import pytest
 
+pytestmark = pytest.mark.release
+
 ROOT = Path(__file__).parents[2]
 Logged = Callable[[str], list[bytes]]
 

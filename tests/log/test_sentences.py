@@ -20,6 +20,8 @@ from agent.log.sentence import PLACEHOLDER
 from tests.log.log_calls import log_calls
 from tests.support.web.routes import ROUTES
 
+pytestmark = pytest.mark.release
+
 TWO = "2" * 32
 THREE = "3" * 32
 SECRET = "Zq81madeUp"

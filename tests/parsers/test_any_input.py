@@ -78,6 +78,8 @@ from tests.support.keys.pki import authority
 from tests.support.keys.ssh import pair
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 UID = "a" * 32
 SHA256 = "0123456789abcdef" * 4
 JWT = f"eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjF9.{'s' * 43}"

@@ -12,7 +12,7 @@ import pytest
 from tests.support.agents.daemon import ROOT
 from tests.support.machine.store_files import put
 
-pytestmark = [pytest.mark.root, pytest.mark.programs("git")]
+pytestmark = [pytest.mark.root, pytest.mark.programs("git"), pytest.mark.release]
 
 RELEASED_TESTS = """
 import subprocess, sys, pytest

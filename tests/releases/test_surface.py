@@ -74,6 +74,7 @@ def is_accepted(line, keys, directory):
     return subprocess.run(argv, cwd=ROOT, capture_output=True, check=False).returncode == 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("file", PARTS, ids=lambda file: f"{file.parts[-3]}-{file.stem}")
 def test_no_name_is_lost(file, today, tmp_path):
     lost, names = lost_lines(file, today), excepted(file.parts[-3], file.stem)
@@ -85,6 +86,7 @@ def test_no_name_is_lost(file, today, tmp_path):
     assert [name for name in names if not any(is_below(line, name) for line in lost)] == [], is_back
 
 
+@pytest.mark.release
 def test_every_release_has_every_part(today):
     releases = {file.parts[-3] for file in PARTS}
     assert (ROOT / "tests/releases/previous-version").read_text().startswith(tuple(releases))

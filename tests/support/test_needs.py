@@ -9,12 +9,13 @@ import pytest
 
 from tests.support.agents.dev_agent import CHECKOUT
 
+pytestmark = pytest.mark.release
+
 TESTS = """
 import subprocess, pytest
 
 def test_needs_nothing(): pass
 
-@pytest.mark.release
 def test_is_slow(): pass
 
 @pytest.mark.programs("sh", "absent-one")

@@ -117,6 +117,7 @@ def test_a_file_without_exactly_one_token_is_refused(content, cause):
         find_token(content)
 
 
+@pytest.mark.release
 @seed(1)
 @given(st.text("0123456789.,:-+ eEhmMsdkKiBnfa\u0663\n") | st.text())
 def test_any_text_gives_a_value_or_a_value_error(text):

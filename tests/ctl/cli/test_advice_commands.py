@@ -15,6 +15,8 @@ from agent.ctl.cli.command_tree import COMMANDS, walk
 from agent.ctl.cli.parser import build_parser
 from tests.support.ctl.running import ROOT
 
+pytestmark = pytest.mark.release
+
 PARSER = build_parser()
 SUBCOMMANDS = sorted({parser.prog.split()[-1] for parser in walk(PARSER)})
 Calls = dict[str, dict[str, ast.Call]]

@@ -26,6 +26,8 @@ from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, Done, head, 
 from tests.support.ctl.scripted_agent import Envelope, ok, refused
 from tests.support.web.routes import ROUTES
 
+pytestmark = pytest.mark.release
+
 Kind = Literal["empty", "plain", "full", "failed"]
 """`plain` has one item in each list, and no optional field. `full` has each item twice, and every field."""
 

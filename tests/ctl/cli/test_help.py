@@ -20,6 +20,8 @@ from agent.ctl.cli.watch import check_watchable
 from agent.ctl.display.errors import CliError
 from tests.support.ctl.running import ctl
 
+pytestmark = pytest.mark.release
+
 PARSERS = {parser.prog.removeprefix("cw-headctl "): parser for parser in walk(build_parser())}
 NO_AGENT = Path("/nonexistent/agent.sock")
 

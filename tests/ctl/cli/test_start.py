@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.ctl.running import ROOT
 
+pytestmark = pytest.mark.release
+
 SLOW = {"agent.config.sections", "agent.ctl.cli.help", "agent.ctl.commands.logs.dev_log", "rich", "asyncio", "shutil"}
 PROGRAM = """
 import sys

@@ -20,6 +20,8 @@ from tests.support.ctl.running import ctl, files
 from tests.support.ctl.scripted_agent import Answers, Envelope, in_turn, ok, refused, scripted
 from tests.support.ctl.virtual_time import virtual_time
 
+pytestmark = pytest.mark.release
+
 __all__ = ["virtual_time"]
 
 DRY_RUN = "DELETE /head/files/unused?dry_run=1"

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.ctl.running import ROOT
 
+pytestmark = pytest.mark.release
+
 RACE = """
 import sys, threading, msgspec
 from agent.ctl.client.api import decode

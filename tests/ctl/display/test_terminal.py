@@ -23,6 +23,7 @@ FAILED = service("chronyd", **FAILED_UNIT, description="d" * 300)
 SERVICES: Answers = {"GET /head/services": ok([FAILED])}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("environment", "coloured"), [({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)]
 )
@@ -40,6 +41,7 @@ def test_a_terminal_gets_colours_and_short_lines(
     assert "d" * 300 not in session.output
 
 
+@pytest.mark.release
 def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
     seen = threading.Event()
 
@@ -56,6 +58,7 @@ def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
     assert session.output.endswith("\x1b[2KNo file is unused.\r\n")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("terminal", ["xterm", "dumb"])
 def test_a_transfer_shows_its_bytes_on_one_line(terminal: str) -> None:
     program = (
@@ -76,6 +79,7 @@ def test_a_transfer_shows_its_bytes_on_one_line(terminal: str) -> None:
     assert any("upload [red]:smile:?" in frame and "1.0/2.0 GiB" in frame for frame in frames) is (terminal != "dumb")
 
 
+@pytest.mark.release
 def test_ctrl_c_says_that_a_change_may_continue(tmp_path: Path) -> None:
     begun, ended = threading.Event(), threading.Event()
 
@@ -94,6 +98,7 @@ def test_ctrl_c_says_that_a_change_may_continue(tmp_path: Path) -> None:
     assert "Traceback" not in session.output
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("output", "message"), [("| true", ""), ("> /dev/full", "No space left on device")])
 def test_output_that_cannot_be_written_ends_the_command(tmp_path: Path, output: str, message: str) -> None:
     many = {"GET /head/services": ok([service(f"x{number}") for number in range(5000)])}
@@ -105,6 +110,7 @@ def test_output_that_cannot_be_written_ends_the_command(tmp_path: Path, output: 
     assert done.stderr.count("\n") == bool(message)
 
 
+@pytest.mark.release
 def test_a_full_disk_for_messages_does_not_stop_a_removal(tmp_path: Path) -> None:
     file = {"filename": "x.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
     answers = {"DELETE /head/files/unused?dry_run=1": files([file]), "POST /head/files/remove": files([file])}
@@ -114,6 +120,7 @@ def test_a_full_disk_for_messages_does_not_stop_a_removal(tmp_path: Path) -> Non
     assert "Removed x.iso" in done.stdout
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-"])
 def test_a_command_works_without_a_standard_stream(tmp_path: Path, closed: str) -> None:
     with scripted(tmp_path, {"GET /head/services": ok([service("x")])}) as agent:

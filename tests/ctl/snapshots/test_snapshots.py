@@ -13,6 +13,7 @@ from tests.ctl.snapshots.transcript import EXPECTED, list_snapshots, replay
 from tests.support.ctl.running import ctl
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", list_snapshots())
 def test_the_commands_match_their_snapshot(name: str) -> None:
     expected = (EXPECTED / f"{name}.txt").read_text(encoding="utf-8").split("\n")

@@ -47,6 +47,7 @@ async def follow(head, shown, part, *more):
     return await screen(head, *more, *shlex.split(line))
 
 
+@pytest.mark.release
 async def test_usage_divides_each_entry_and_gives_the_main_reason(local):
     put_distribution(local, "el7", 30)
     for name, kib in {"iso/new.iso": 40, "iso/old.iso": 80, "iso/rescue.iso": 20, "el7/rescue.iso": 12}.items():
@@ -64,11 +65,13 @@ async def test_usage_divides_each_entry_and_gives_the_main_reason(local):
     assert el7["other_reason"] == iso["other_reason"] == "matches `rescue*` of files.keep"
 
 
+@pytest.mark.release
 async def test_usage_says_that_files_are_young(local):
     local.set("files", min_age=3600.0)
     assert "files.min_age" in await screen(local, "files", "usage", ".")
 
 
+@pytest.mark.release
 async def test_usage_takes_a_directory_as_people_type_it(local):
     put(local.store, "el7/a.rpm")
     put(local.store, "el70/b.rpm")
@@ -87,6 +90,7 @@ async def test_usage_takes_a_directory_as_people_type_it(local):
         await local.answer("GET", f"/head/files/usage/entries?directory={name}", status=404)
 
 
+@pytest.mark.release
 async def test_usage_lists_only_the_largest_entries_and_counts_all(local):
     for number in range(250):
         put_sized(local, f"flat/{number}.rpm", 8 if number == 77 else 4)
@@ -96,6 +100,7 @@ async def test_usage_lists_only_the_largest_entries_and_counts_all(local):
     assert "230 more" in await screen(local, "files", "usage", "flat")
 
 
+@pytest.mark.release
 async def test_the_screens_lead_to_each_command_and_destroy_nothing_for_a_guess(local):
     retired = put_distribution(local, "-el 6", 2)
     guessed = put_distribution(local, "el7", 5)
@@ -117,6 +122,7 @@ async def test_the_screens_lead_to_each_command_and_destroy_nothing_for_a_guess(
     assert await local.data("GET", "/head/files/trash") == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("alias", ["", "alias/"])
 async def test_a_distribution_is_explained_by_the_guess_from_outside(local, alias):
     for top in ("el7", "el8"):
@@ -127,6 +133,7 @@ async def test_a_distribution_is_explained_by_the_guess_from_outside(local, alia
     assert found == [("menu.cfg:1", "el7"), ("menu.cfg:2", "el8")]
 
 
+@pytest.mark.release
 async def test_the_example_of_a_group_is_its_largest_file(local):
     put_sized(local, "iso/a.bin", 4)
     put_sized(local, "iso/dvd.bin", 40)
@@ -134,6 +141,7 @@ async def test_the_example_of_a_group_is_its_largest_file(local):
     assert "such as iso/dvd.bin" in (await local.ctl("files", "unused")).stdout
 
 
+@pytest.mark.release
 async def test_a_terminal_shows_an_unused_directory_as_one_line(local):
     put_distribution(local, "pub/el7", 30)
     for name in ("pub/el70/a.img", "pub/el70/b.img", "pub/el70/rescue.img", "live/c.img", "live/d.img"):
@@ -148,6 +156,7 @@ async def test_a_terminal_shows_an_unused_directory_as_one_line(local):
         assert "tool7" not in shown
 
 
+@pytest.mark.release
 async def test_overruling_groups_by_word_and_omits_what_goes_too(local):
     put_distribution(local, "el7")
     put(local.store, "el7/first.img")
@@ -164,6 +173,7 @@ async def test_overruling_groups_by_word_and_omits_what_goes_too(local):
     assert "el7/needed.cfg:1" in staying
 
 
+@pytest.mark.release
 async def test_references_lists_what_only_a_command_line_names(local):
     put(local.store, "live.img")
     put(local.store, "a.iso")
@@ -201,6 +211,7 @@ async def test_a_recursive_removal_needs_a_real_directory_consent_and_force(loca
     assert list(files[0].parent.iterdir()) == []
 
 
+@pytest.mark.release
 async def test_a_recursive_removal_says_briefly_what_stays(local):
     for name in ("old.iso", "maybe.iso", *(f"el9/{number}.rpm" for number in range(1100))):
         put(local.store, f"pub/{name}")
@@ -212,6 +223,7 @@ async def test_a_recursive_removal_says_briefly_what_stays(local):
     assert len(said.splitlines()) < 10
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("cmdline", ["root=nfs:10.0.0.1:/chroots/compute", "nfsroot=10.0.0.9:/export/compute"])
 async def test_a_retired_root_is_explained_by_the_script_that_names_it(local, cmdline):
     put_system(local.store / "chroots/compute")
@@ -231,6 +243,7 @@ async def test_a_retired_root_is_explained_by_the_script_that_names_it(local, cm
         assert (await usage(local, "."))["entries"][0]["reason"].endswith(place)
 
 
+@pytest.mark.release
 async def test_an_old_release_is_explained_by_the_line_of_the_base_url(local):
     put_sized(local, "releases/9.3/vmlinuz", 40)
     put_sized(local, "releases/9.4/vmlinuz", 8)

@@ -7,6 +7,8 @@ import pytest
 from tests.field.files.test_references import URL, boot, local
 from tests.support.machine.store_files import put
 
+pytestmark = pytest.mark.release
+
 __all__ = ["local"]
 
 

@@ -10,6 +10,8 @@ from tests.support.agents.local_head import LocalHead
 from tests.support.machine.store_files import failing_reads, put
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 URL = "http://192.0.2.1"
 UNUSED = "/head/files/unused"
 JUNK = "zz.qcow2"
@@ -108,7 +110,6 @@ async def test_a_script_of_the_system_in_an_unpacked_root_keeps_no_iso(local):
     assert await local.unused() == {JUNK, "attic/el7.iso"}
 
 
-@pytest.mark.release
 async def test_a_script_that_could_not_be_read_once_keeps_its_iso(local):
     put(local.store, "drivers/mlx.iso")
     put(local.store, "node.ks", "%post\ncurl http://head/store/post/${role}.sh | sh\n%end\n")

@@ -190,6 +190,7 @@ async def test_a_directory_swapped_with_a_link_is_not_left(root: Path, files: Lo
     assert sorted(path[-3:] for path in present(root) | trashed) == sorted(names)
 
 
+@pytest.mark.release
 def test_a_link_that_vanishes_while_it_is_resolved_is_no_error(root: Path) -> None:
     (root / "steady").symlink_to("target")
 
@@ -203,6 +204,7 @@ def test_a_link_that_vanishes_while_it_is_resolved_is_no_error(root: Path) -> No
     assert not errors
 
 
+@pytest.mark.release
 def test_a_directory_that_vanishes_during_a_scan_is_not_reported(root: Path) -> None:
     def come_and_go() -> None:
         (root / "a").mkdir()

@@ -26,7 +26,9 @@ SITE = Site(
     ),
     links=(("latest", "trees/9.4"), ("current", "latest/live.img")),
 )
-FREQUENT_CALLS = [pytest.param(name, marks=pytest.mark.release) for name in ("stat", "lstat", "open", "read")]
+FURTHER_CALLS = [
+    pytest.param(name, marks=pytest.mark.release) for name in ("stat", "lstat", "open", "read", "readlink", "pread")
+]
 
 
 class FaultyCall:
@@ -58,7 +60,7 @@ def names_in(answer):
     return {file["filename"] for file in answer["data"]}
 
 
-@pytest.mark.parametrize("function", ["scandir", "readlink", "pread", *FREQUENT_CALLS])
+@pytest.mark.parametrize("function", ["scandir", *FURTHER_CALLS])
 def test_an_io_error_lists_no_further_file_and_leaves_no_trace(tmp_path, monkeypatch, function):
     with site_head(tmp_path) as head:
         put(head.store, ".site/setup", "fetch http://head/hidden.img\n")

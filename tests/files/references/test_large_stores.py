@@ -14,6 +14,8 @@ from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.memory_files import MemoryFiles
 from tests.support.machine.store_files import put
 
+pytestmark = pytest.mark.release
+
 
 class CountingFiles(MemoryFiles):
     def __init__(self):

@@ -13,6 +13,8 @@ from tests.files.small_store import BINARY, URL, make_site
 from tests.support.agents.local_head import LocalHead
 from tests.support.machine.store_files import put
 
+pytestmark = pytest.mark.release
+
 SCRIPT = f"curl {URL}/driver.bin".encode()
 
 

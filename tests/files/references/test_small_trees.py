@@ -11,6 +11,8 @@ from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.fakes.file_service import FilesSetup
 
+pytestmark = pytest.mark.release
+
 SCRIPT = "scripts/post.d/10-gpu.sh"
 GUESSED = {"driver.bin": f'may be meant by "driver.bin" in {SCRIPT}:1'}
 

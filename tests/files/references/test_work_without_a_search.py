@@ -12,6 +12,8 @@ import pytest
 from tests.copies.three_heads import three_heads
 from tests.support.agents.local_head import LocalHead
 
+pytestmark = pytest.mark.release
+
 
 @asynccontextmanager
 async def failing(head):
@@ -64,7 +66,6 @@ async def test_a_head_goes_on(tmp_path, trouble):
 
 
 @pytest.mark.parametrize("trouble", [failing, stalled])
-@pytest.mark.release
 def test_copies_go_on(tmp_path, trouble):
     content = b"image" + bytes(100)
     (tmp_path / "image").write_bytes(content)

@@ -14,6 +14,8 @@ from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_files import MemoryFiles
 
+pytestmark = pytest.mark.release
+
 FIRST = "00000.part"
 
 

@@ -154,6 +154,7 @@ async def test_a_body_in_chunks_replaces_the_content_and_the_old_file_stays(head
     assert (head.root / head.old).read_bytes() == OLD
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("headers", "status", "body", "content_range"),
     [
@@ -397,6 +398,7 @@ FILES = [
 ]
 
 
+@pytest.mark.release
 async def test_a_form_or_a_json_request_is_refused_by_its_content(head):
     async def pieces(body):
         yield body[:1]
@@ -408,6 +410,7 @@ async def test_a_form_or_a_json_request_is_refused_by_its_content(head):
     await assert_unchanged(head)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("content_type", ["application/json", "application/x-www-form-urlencoded"])
 async def test_a_file_is_stored_whatever_its_content_type_is(head, content_type):
     for body in FILES:
@@ -476,6 +479,7 @@ async def test_a_booted_image_loses_its_file_with_a_warning_and_a_frozen_one_kee
     assert "b still boots it" in json.loads((await ask(head, "DELETE", CONTENT)).body)["meta"]["warnings"][0]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("headers", "status"),
     [
@@ -498,6 +502,7 @@ async def test_conditions_with_a_date(head, headers, status):
     assert (await ask(head, "GET", CONTENT, headers=headers)).status == status
 
 
+@pytest.mark.release
 async def test_an_upload_can_require_a_date(head):
     os.utime(head.root / head.old, (0, 10**9))
     assert error((await announce(head, f"If-Unmodified-Since: {PAST}"))[0]) == (412, "stale")
@@ -506,6 +511,7 @@ async def test_an_upload_can_require_a_date(head):
     assert error(await finish()) == (412, "stale")
 
 
+@pytest.mark.release
 async def test_another_file_is_never_unmodified_also_within_a_second_or_if_it_is_older(head):
     async def fetch_if_newer(answer):
         return await ask(head, "GET", CONTENT, headers={"If-Modified-Since": answer.headers["Last-Modified"]})
@@ -519,6 +525,7 @@ async def test_another_file_is_never_unmodified_also_within_a_second_or_if_it_is
     assert parsedate_to_datetime(third.headers["Last-Modified"]) <= datetime.now(UTC)
 
 
+@pytest.mark.release
 async def test_the_dates_outlast_a_restart_and_need_no_disk():
     state, clock = MemoryState(), SystemClock()
     assert await ModificationDates(state, clock).look_up("path", "new", 2000) == 2000

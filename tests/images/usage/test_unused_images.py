@@ -167,6 +167,7 @@ class SlowClock(StillClock):
         return super().monotonic()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("took", "scans"), [(0.1, 1), (3, 3), (60, 36)])
 async def test_the_scans_measure_a_slow_store_less_often(site: ImageSite, took: float, scans: int) -> None:
     clock = SlowClock(took)

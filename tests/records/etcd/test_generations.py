@@ -27,6 +27,8 @@ from tests.support.etcd.members import Etcd, client, one_etcd, open_store, root
 from tests.support.etcd.relay import relaying
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 __all__ = ["client", "one_etcd", "root"]
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32

@@ -33,6 +33,8 @@ from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 __all__ = ["client", "one_etcd", "root"]
 
 A, B = "a" * 32, "b" * 32
@@ -160,7 +162,6 @@ async def test_etcd_goes_back_while_the_agent_runs(root: str, tmp_path: Path) ->
             assert await store.list_records(Kind.IMAGE) == []
 
 
-@pytest.mark.release
 async def test_a_head_is_cut_off_while_a_longer_history_begins(root: str, tmp_path: Path) -> None:
     """The watch continued at its revision, so the cache had a mixture of both histories."""
     with etcd(heartbeat=20, election=200) as cluster, log_lines() as lines:

@@ -20,6 +20,8 @@ from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 UID = "i" * 32
 LARGE = 400_000
 
@@ -67,7 +69,6 @@ async def test_clean_frees_a_full_etcd(full: EtcdStore, tmp_path: Path) -> None:
     assert full.problem is None
 
 
-@pytest.mark.release
 async def test_clean_frees_a_full_etcd_although_a_member_is_lost(tmp_path: Path) -> None:
     """Without space nobody can evict the lost head."""
     with etcd(3, heartbeat=20, election=200, options=[f"--quota-backend-bytes={4 * 2**20}"]) as cluster:

@@ -128,6 +128,7 @@ async def test_a_damaged_file_is_reported_and_not_changed(tmp_path: Path, damage
     assert left == before
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kinds", [tuple(Kind), OBJECT_KINDS])
 @pytest.mark.parametrize("damage", DAMAGES)
 async def test_a_restore_replaces_a_damaged_database(

@@ -27,6 +27,8 @@ from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Spec
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 ONE, TWO = "clusterware-one.service", "clusterware-two.service"
 CHECK = CheckConfig(tcp="localhost:1", interval=0.01, failures=3, start_period=0.0)
 HANGS = ProbeResult("no answer within 10 s")

@@ -25,6 +25,8 @@ from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 STEADY = "clusterware-steady.service"
 SLOW = "clusterware-slow.service"
 SULKING = "clusterware-sulking.service"

@@ -17,6 +17,8 @@ from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
 
+pytestmark = pytest.mark.release
+
 GROUP = "our-group.service"
 A = "a.service"
 B = "b.service"

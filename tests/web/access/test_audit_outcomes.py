@@ -22,6 +22,8 @@ from tests.support.waiting import eventually
 from tests.support.web.http import client
 from tests.support.web.routes import ROUTES
 
+pytestmark = pytest.mark.release
+
 __all__ = ["disk"]
 
 USER = pwd.getpwuid(os.getuid()).pw_name
@@ -189,7 +191,6 @@ async def test_a_repeated_confirmation_of_an_empty_platform_is_no_change(tmp_pat
         await check_changes_once(site, "POST /head/files/accept-empty", {"kind": "repos"})
 
 
-@pytest.mark.release
 async def test_a_request_that_leaves_the_members_as_they_are_is_no_change(tmp_path):
     async with cluster_heads(tmp_path, 2) as (first, second):
         assert (await audit(first, "POST /database/migrate"))[-1]["CHANGED"] == "1"

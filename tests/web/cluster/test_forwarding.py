@@ -143,6 +143,7 @@ async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
     assert (there["peer"], there["on_behalf_of"]) == (first.uid, f"uid {os.getuid()} on head {first.uid}")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("path", "level"),
     [("/head/doctor", "debug"), ("/head/services", "debug"), ("/head/files/trash", "info")],
@@ -155,6 +156,7 @@ async def test_only_the_reads_of_status_are_logged_for_debugging(heads, path, le
     assert (status, levels) == (200, [level, level])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("path", "level"), [("/head/doctor", "info"), ("/head/files/trash", "warning")])
 async def test_a_head_that_status_cannot_reach_is_left_to_the_findings(heads, path, level):
     first, second = heads

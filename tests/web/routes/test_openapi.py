@@ -104,6 +104,7 @@ def test_few_routes_have_an_optional_body() -> None:
     assert optional == {"POST /database/clean", "POST /head/files/sync", "POST /head/files/verify"}
 
 
+@pytest.mark.release
 def test_every_error_code_is_listed() -> None:
     listed = DOCUMENT["components"]["schemas"]["Error"]["properties"]["code"]["examples"]
     found = find_error_codes(ROOT)

@@ -12,7 +12,7 @@ from agent.config.saved_uid import UID_FILE
 from tests.ctl.commands.setup.test_setup_on_disk import configure, copy_package_data, run_in, write
 from tests.support.ctl.running import ONE, TWO
 
-pytestmark = [pytest.mark.root, pytest.mark.programs("ssh-keygen")]
+pytestmark = [pytest.mark.root, pytest.mark.programs("ssh-keygen"), pytest.mark.release]
 
 PRELUDE = f"""
 record_commands()

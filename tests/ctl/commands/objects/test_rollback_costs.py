@@ -9,6 +9,8 @@ import pytest
 from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.release
+
 KERNEL = Path(__file__).parents[4] / "build/kernel/vmlinuz"
 
 

@@ -23,6 +23,8 @@ from tests.support.waiting import wait_for
 from tests.support.web.http import served
 from tests.support.web.routes import agent_routes
 
+pytestmark = pytest.mark.release
+
 UP = Unit("clusterware-a.service", active_state="active", sub_state="running", main_pid=7)
 DOWN = replace(UP, active_state="failed", sub_state="failed", main_pid=0, result="exit-code")
 OTHER = replace(UP, name="clusterware-bb.service")

@@ -185,6 +185,7 @@ def test_a_store_with_an_acl_is_not_opened_to_all_users(tmp_path: Path) -> None:
     assert not store.stat().st_mode & 0o001
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "directories",
     [{"store": "/disk/store"}, {"store": "/disk"}, {"state": "/disk/state"}, {"boot": "/disk/nodes"}],
@@ -218,6 +219,7 @@ def test_a_head_gets_no_empty_state_directory_in_place_of_its_own(
     assert (tmp_path / "state").exists() != is_refused
 
 
+@pytest.mark.release
 def test_existing_directories_stay_as_they_are(tmp_path: Path) -> None:
     configure(tmp_path)
     write(tmp_path, StateConfig().directory / UID_FILE, ONE)
@@ -226,6 +228,7 @@ def test_existing_directories_stay_as_they_are(tmp_path: Path) -> None:
     assert state.stat().st_uid == 0
 
 
+@pytest.mark.release
 def test_no_boot_directory_is_made_where_the_agent_cannot_see_it(tmp_path: Path) -> None:
     configure(tmp_path, boot="/home/nodes")
     assert run_in(tmp_path, "create()") == ""
@@ -260,6 +263,7 @@ def test_a_package_takes_over_nothing_if_pip_has_installed_nothing(tmp_path: Pat
     assert not (tmp_path / "commands").exists()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("unit", "obstacle", "checks"),
     [

@@ -9,6 +9,8 @@ from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES
 from tests.files.small_store import HOUR, URL, make_site
 
+pytestmark = pytest.mark.release
+
 DRIVER = "media/gpu/driver.bin"
 DOWNLOAD = f"curl {URL}/{DRIVER}"
 COPY = "cp driver.bin /tmp"

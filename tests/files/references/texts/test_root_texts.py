@@ -14,6 +14,8 @@ from tests.files.small_store import BINARY, URL
 from tests.support.fakes.memory_files import MemoryFiles
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 SCRIPT = "usr/local/sbin/firstboot"
 LIBRARY = "usr/local/lib/site/gpu.py"
 SOFTWARE = sources("opt/site") | sources("usr/local/lib/site")

@@ -103,6 +103,7 @@ async def test_a_text_file_names_a_link_beside_it(setup, store, text, link, targ
     assert await setup.unused() == ["unused"]
 
 
+@pytest.mark.release
 async def test_the_chains_of_many_kickstart_files_need_little_memory(setup, store):
     common = "\n".join(["root.img", *(f"word{number}" for number in range(60))])
     store.put("kernel", b"chain /hosts/*.ks")

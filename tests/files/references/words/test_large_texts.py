@@ -43,6 +43,8 @@ from tests.files.small_store import BINARY, URL, make_site
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
 
+pytestmark = pytest.mark.release
+
 SCRIPT = f"#!/bin/sh\ncurl -O {URL}/root.img\nexit\n".encode()
 
 
@@ -76,7 +78,6 @@ async def unread(setup: FilesSetup) -> dict[str, str]:
     return {text.filename: text.problem for text in (await setup.service.find_unused()).meta.get("unread", ())}
 
 
-@pytest.mark.release
 @pytest.mark.parametrize("unit", ["a-", '"', "\\", "%", "$a", "http://m/1\\n", "a\\\n", "a, "])
 def test_no_line_is_longer_than_a_piece(unit: str) -> None:
     text = unit * (4 * PIECE_LENGTH)
@@ -85,7 +86,6 @@ def test_no_line_is_longer_than_a_piece(unit: str) -> None:
         assert max(len(line) for _, line in lines) <= PIECE_LENGTH + len("# ")
 
 
-@pytest.mark.release
 @pytest.mark.parametrize("filler", ["x ", "x,", "x:"])
 @pytest.mark.parametrize(
     ("written", "path"),
@@ -130,7 +130,6 @@ def test_a_few_escapes_do_not_multiply_a_long_line() -> None:
     assert sum(map(len, undo_escapes(line))) < 1.1 * len(line)
 
 
-@pytest.mark.release
 def test_a_long_table_keeps_each_word_once() -> None:
     rows = [f"{number % 200},{number // 200},ok" for number in range(2 * MAX_NUMBERED_LINES)]
     scan = TextScanner().scan("\n".join([*rows, "last.img"]), MAX_WORDS)
@@ -170,14 +169,12 @@ async def test_a_text_is_not_scanned_after_others_in_its_batch_have_used_up_the_
     assert store.files["last"].inode not in cache.known
 
 
-@pytest.mark.release
 async def test_each_of_very_many_patterns_counts() -> None:
     files = [f"n{number}-a.img" for number in range(0, 16_000, 100)]
     setup = make_site(" ".join(f"n{number}-$x.img" for number in range(16_000)), *files, "old.iso")
     assert await setup.unused() == ["old.iso"]
 
 
-@pytest.mark.release
 async def test_a_text_over_a_limit_by_itself_is_read_once_and_hides_no_other() -> None:
     bomb = pack(("x" * 999 + "\n") * (MAX_DECODED_SIZE // 900))
     store = CountedFiles()
@@ -205,7 +202,6 @@ async def test_a_large_text_is_scanned_once_although_its_readers_give_up() -> No
     assert store.read == ["large"]
 
 
-@pytest.mark.release
 async def test_the_status_does_not_follow_a_text_with_very_many_words() -> None:
     setup = make_site(" ".join(map(str, range(MAX_UNSCANNED_WORDS + 1))))
     walk, _ = await setup.all_references.walk_booted()
@@ -279,7 +275,6 @@ async def test_a_command_line_with_much_text_in_gzip_keeps_its_files() -> None:
     assert await FilesSetup(store, SetReferences(others=[boot])).unused() == ["old.iso"]
 
 
-@pytest.mark.release
 def test_a_field_over_the_limit_of_words_keeps_what_is_written_in_it() -> None:
     text = "kernel xx\n" + "\n".join(f'a+b.{number}\\x41"%2541.' for number in range(4000))
     field = f"{pack(text)} initrd=root.img"

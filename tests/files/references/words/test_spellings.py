@@ -19,6 +19,8 @@ from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
 
+pytestmark = pytest.mark.release
+
 __all__ = ["setup", "store"]
 
 BINARY = b"hsqs\0"
