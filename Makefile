@@ -263,10 +263,11 @@ test-vm: quick-setup build/vm-debian man
 	@$(pytest) tests/vm/test_confined_head.py $(TESTS)
 
 test-patient test-rare test-against-release: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
-test-patient test-against-release: build/api-tools/installed build/ansible/installed
+test-patient test-against-release: build/api-tools/installed
+test-rare test-against-release: build/ansible/installed
 test-patient: build/python-$(newest_python)
 	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
-	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
+	@$(pytest) --numprocesses 2 --dist loadfile -m 'patient and not rare' $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or rare)' \
 	    --ignore tests/database/test_daily_backup.py tests/records tests/database tests/compat tests/releases/test_state.py

@@ -36,6 +36,7 @@ def wait_for_voters(agent, count):
     wait_for(has_voters, f"{count} voters", TIMEOUT, pause=0.5)
 
 
+@pytest.mark.rare
 @pytest.mark.etcd
 @pytest.mark.programs("curl")
 def test_a_cluster_survives_a_kill_and_one_head_recovers_alone(user):

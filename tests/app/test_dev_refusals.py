@@ -27,6 +27,7 @@ def advised_command(refusal):
     return line
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("path", "options"),
     [
@@ -72,12 +73,14 @@ def test_the_log_does_not_advise_a_strangers_request(agent):
     assert "curl" not in log
 
 
+@pytest.mark.rare
 def test_the_introduction_shows_a_route_for_other_heads(agent):
     (line,) = (line for line in agent.commands if "/head/files/unused" in line)
 
     assert json.loads(agent.output(line))["success"]
 
 
+@pytest.mark.rare
 def test_the_introduction_works_in_a_checkout_without_the_programs():
     with ordinary_user() as user:
         (user.home.parent / "bin/cw-headctl").unlink()

@@ -13,7 +13,7 @@ from tests.support.heads import Head
 from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for
 
-pytestmark = [pytest.mark.release, pytest.mark.rare]
+pytestmark = pytest.mark.release
 
 
 def test_a_killed_agent_finishes_to_leave_and_to_join(three: Cluster) -> None:

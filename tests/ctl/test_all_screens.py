@@ -105,6 +105,7 @@ async def running(tmp_path: Path) -> AsyncIterator[tuple[Daemon, FakeSystemd]]:
         bus.stop()
 
 
+@pytest.mark.rare
 async def test_every_listing_fits_80_columns(running: tuple[Daemon, FakeSystemd]) -> None:
     daemon, systemd = running
     assert len(listings()) == len(WATCHABLE)

@@ -56,6 +56,7 @@ def test_each_printed_command_works_in_a_cluster_of_booted_heads() -> None:
     assert "head2" not in outputs[-1]
 
 
+@pytest.mark.rare
 def test_the_demo_of_a_user_touches_only_its_two_sample_units(machine: Head) -> None:
     def as_user(*argv: str) -> list[str]:
         user = ("setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", *READ_ALL)
@@ -82,6 +83,7 @@ def test_the_demo_of_a_user_touches_only_its_two_sample_units(machine: Head) -> 
     assert list_units() == before
 
 
+@pytest.mark.rare
 def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Head) -> None:
     before = _traces(machine)
 

@@ -56,6 +56,7 @@ def test_without_a_bus_the_demo_skips_the_services_and_can_print_whole_answers(t
     assert "...}" not in output
 
 
+@pytest.mark.rare
 @pytest.mark.bus
 def test_each_printed_command_works_on_one_head() -> None:
     _, outputs = try_make_run(wrap=as_user)
@@ -76,6 +77,7 @@ def test_each_printed_command_works_in_a_cluster_of_root_without_containers() ->
     assert "power off head3" in screen
 
 
+@pytest.mark.rare
 @pytest.mark.etcd
 def test_ctrl_c_ends_the_demo_and_leaves_nothing() -> None:
     with on_terminal(as_user("make", "demo")) as make:

@@ -103,7 +103,6 @@ async def test_etcd_is_full(site: Site) -> None:
     await soon(head.writes_records)()
 
 
-@pytest.mark.rare
 async def test_the_own_member_is_gone_and_hangs(site: Site) -> None:
     (head, other, _), (member, _, _) = await with_own_members(site)
     member.has_power = False

@@ -17,7 +17,7 @@ from tests.support.documents import ROOT
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import UNIT, wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 PAGE = (ROOT / "docs/how-to/ansible.md").read_text()
 TOKEN = re.compile(r"eyJ[\w-]+\.eyJ")

@@ -126,6 +126,7 @@ def test_a_service_is_stopped_in_the_table_and_started_where_it_is_missed(page: 
     assert '"alice"' in head.run("journalctl", "--unit", UNIT, "--output", "json").stdout
 
 
+@pytest.mark.rare
 def test_a_finding_can_be_ignored_and_counted_again(page: Page, head: Head) -> None:
     head.systemctl("stop", "clusterware-dns")
     click(page, "Ignore services: clusterware-dns")
@@ -152,6 +153,7 @@ def image_row(page: Page, name: str) -> Locator:
     return page.locator("#images tr", has=page.get_by_text(name, exact=True))
 
 
+@pytest.mark.rare
 def test_the_bar_divides_the_disk(page: Page, head: Head) -> None:
     usage = head.api("GET", "/head/files/usage").data
     bar, free = page.locator("#disk .bar"), page.locator("#disk .bar .free")
@@ -183,6 +185,7 @@ def test_an_image_shows_its_use_and_its_heads_and_its_name_stays_text(page: Page
     expect(row).to_have_count(0)
 
 
+@pytest.mark.rare
 def test_a_boot_configuration_shows_where_its_set_is_in_force(page: Page, head: Head) -> None:
     head.write("/root/kernel", "kernel")
     head.run("cw-headctl", "bootconfigs", "add", "<b>new", "--kernel", "/root/kernel")
@@ -194,6 +197,7 @@ def test_a_boot_configuration_shows_where_its_set_is_in_force(page: Page, head: 
     head.run("cw-headctl", "bootconfigs", "rm", "--yes", "<b>new")
 
 
+@pytest.mark.rare
 def test_another_head_is_shown_and_a_head_that_stops_is_seen_at_once(page: Page, cluster: Cluster) -> None:
     third = cluster.heads[2]
     page.get_by_role("combobox").select_option("head3")
@@ -221,6 +225,7 @@ def test_a_description_never_gets_into_a_command(page):
     assert page.evaluate(script, [str(text), [], name]) == [["#text", str(text)]]
 
 
+@pytest.mark.rare
 def test_without_an_agent_the_page_says_so_and_goes_on_when_it_is_back(page: Page, head: Head) -> None:
     head.systemctl("stop", *AGENT)
     expect(page.get_by_role("status")).to_contain_text("The agent of this head does not answer")
@@ -242,6 +247,7 @@ def test_an_administrator_needs_no_group(log_in: Callable[[str], Page]) -> None:
     expect(log_in("bob").get_by_role("heading", name="Everything is well")).to_be_visible()
 
 
+@pytest.mark.rare
 def test_the_page_follows_the_theme_and_fits_a_phone(page: Page) -> None:
     background = "getComputedStyle(document.body).backgroundColor"
     light = page.evaluate(background)

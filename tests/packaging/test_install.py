@@ -41,6 +41,7 @@ def test_an_unconfigured_head_gets_the_command_to_run(boot: Callable[[], Head], 
     assert (answering(head), enabled(head)) == (__version__, ["enabled"] * 2)
 
 
+@pytest.mark.rare
 def test_an_image_works_at_its_first_boot(bare: Heads, boot: Callable[[], Head], current: Path) -> None:
     """The SSH host key, which signs the tokens, is made during this boot."""
     head = boot()

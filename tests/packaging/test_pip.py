@@ -74,6 +74,7 @@ def test_a_built_file(form, built, place):
     assert_complete(place / "venv")
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("form", ["git+file://{}", "."], ids=["git URL", "directory"])
 def test_the_sources(form, place):
     source = wheels.repository(place / "source")

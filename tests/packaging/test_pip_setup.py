@@ -11,7 +11,7 @@ from tests.packaging import wheels
 from tests.support.booted import installing
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 VENV = "/opt/clusterware-head-agent"
 SERVICE = "clusterware-x.service"
@@ -121,7 +121,6 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     assert head.path("/var/lib/clusterware-head-agent/ca.key").read_bytes() == key
 
 
-@pytest.mark.rare
 def test_each_refusal_has_the_command_that_ends_it(head):
     def follow(text, before):
         head.run("sh", "-ec", text.partition(before)[2], timeout=400)
@@ -149,7 +148,6 @@ def test_each_refusal_has_the_command_that_ends_it(head):
     assert_supervises(head)
 
 
-@pytest.mark.rare
 def test_without_the_bindings_and_polkit_it_runs_and_says_what_to_install(head):
     install(head, options=())
     head.systemctl("mask", "--now", "polkit.service")
@@ -168,7 +166,6 @@ def test_without_the_bindings_and_polkit_it_runs_and_says_what_to_install(head):
     assert_supervises(head)
 
 
-@pytest.mark.rare
 def test_the_package_takes_over(head, current):
     install(head)
     setup(head)

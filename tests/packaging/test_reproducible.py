@@ -30,6 +30,7 @@ def _build(builder: str, tree: Path, place: Path, umask: int, **environment: str
     return Path(done.stdout.decode().strip())
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("builder", ["build", "build-cockpit"])
 def test_builds_are_reproducible(tmp_path: Path, builder: str) -> None:
     (tmp_path / "one").mkdir()

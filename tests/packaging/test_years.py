@@ -24,7 +24,7 @@ from tests.support.booted.installing import (
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT
 
-pytestmark = [pytest.mark.release, pytest.mark.rare]
+pytestmark = pytest.mark.release
 
 KEY = "/etc/ssh/ssh_host_ed25519_key"
 CHROOT = """
@@ -47,6 +47,7 @@ def head(bare: Heads, current: Path) -> Head:
     return head
 
 
+@pytest.mark.rare
 def test_a_package_in_a_chroot_does_not_affect_the_host(head: Head, current: Path) -> None:
     pid, package = head.show(UNIT, "MainPID"), put(head, current)
     script = f"dpkg --remove {NAME} && dpkg --install {package} && dpkg --purge {NAME}"
@@ -58,6 +59,7 @@ def test_a_package_in_a_chroot_does_not_affect_the_host(head: Head, current: Pat
     assert head.run("ls", "/run/clusterware-head-agent").stdout
 
 
+@pytest.mark.rare
 def test_modules_of_pip_do_not_affect_the_agent(head: Head) -> None:
     (place,) = head.run("sh", "-c", "ls -d /usr/local/lib/python3*/dist-packages").stdout.split()[-1:]
     for name in ("gi", "pydbus", "systemd", "aiohttp"):
@@ -92,6 +94,7 @@ def test_the_old_ssh_host_key_can_still_sign_tokens(head: Head) -> None:
     assert "SSH key" not in head.run("cw-headctl", "status", check=False).stdout
 
 
+@pytest.mark.rare
 def test_a_strict_umask_of_root_does_no_harm(head: Head) -> None:
     made = ("/srv/new", f"/etc/systemd/system/{UNIT}.d")
     head.write(CONFIG, "[files]\nroot = /srv/new/images\n")
@@ -102,6 +105,7 @@ def test_a_strict_umask_of_root_does_no_harm(head: Head) -> None:
     assert head.run("stat", "-c", "%a", *made).stdout.split() == ["755", "755"]
 
 
+@pytest.mark.rare
 def test_files_of_another_user_are_reported_with_the_command(head: Head) -> None:
     records = head.path(f"{STATE}/current/records.db")
     os.chown(records, 0, 0)
@@ -115,6 +119,7 @@ def test_files_of_another_user_are_reported_with_the_command(head: Head) -> None
     assert head.api("GET", "/images").status == 200
 
 
+@pytest.mark.rare
 def test_without_its_configuration_file_the_agent_runs_on_defaults(head: Head) -> None:
     head.path(CONFIG).unlink()
 
@@ -127,6 +132,7 @@ def test_without_its_configuration_file_the_agent_runs_on_defaults(head: Head) -
     assert f"ok       configuration, {CONFIG}" in head.run("cw-headctl", "doctor", "-v", check=False).stdout
 
 
+@pytest.mark.rare
 def test_a_linked_state_directory_is_reported_with_the_command(head: Head) -> None:
     uid = head.api("POST", "/images", {"name": "kept"}).data
     head.systemctl("stop", SOCKET_UNIT, UNIT)
@@ -141,6 +147,7 @@ def test_a_linked_state_directory_is_reported_with_the_command(head: Head) -> No
     assert head.api("GET", f"/image/{uid}").status == 200
 
 
+@pytest.mark.rare
 def test_an_upgrade_keeps_masked_units(head: Head, current: Path) -> None:
     head.systemctl("mask", "--now", SOCKET_UNIT, UNIT)
 
@@ -152,6 +159,7 @@ def test_an_upgrade_keeps_masked_units(head: Head, current: Path) -> None:
     assert answering(head) == __version__
 
 
+@pytest.mark.rare
 def test_an_upgrade_keeps_units_disabled_that_setup_had_enabled(bare: Heads, current: Path) -> None:
     head = bare.boot("disabled")
     dpkg(head, current)
@@ -164,6 +172,7 @@ def test_an_upgrade_keeps_units_disabled_that_setup_had_enabled(bare: Heads, cur
     bare.shut_down(head)
 
 
+@pytest.mark.rare
 def test_the_user_of_the_agent_can_get_another_number(head: Head) -> None:
     uid = head.api("POST", "/images", {"name": "another"}).data
     head.systemctl("stop", SOCKET_UNIT, UNIT)

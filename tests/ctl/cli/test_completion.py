@@ -49,6 +49,7 @@ def agent(tmp_path: Path) -> Iterator[Script]:
         yield script
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
