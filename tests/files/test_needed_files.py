@@ -11,6 +11,7 @@ import pytest
 from aiohttp import web
 
 from agent.ctl.display.errors import ExitStatus
+from tests.support.agents.image_site import image_site
 from tests.support.agents.local_head import LocalHead
 from tests.support.agents.local_platform import local_platform
 from tests.support.fakes.platform_server import from_objects
@@ -191,3 +192,14 @@ async def test_the_platforms_objects_are_checked_without_a_request_for_each_stat
             "incomplete files": "archive has only 1 of its 6 bytes: nodes that need it cannot boot",
         }
         assert requests == []
+
+
+@pytest.mark.parametrize("name", ["gpu", None])
+async def test_a_refused_removal_names_the_object_or_else_its_uid(tmp_path, name) -> None:
+    async with image_site(tmp_path) as head:
+        head.write("images/gpu.img")
+        body = {"content": {"filename": "images/gpu.img"}} | ({"name": name} if name else {})
+        await head.use_platform(images={"a" * 32: body})
+        plan = await head.answer("POST", "/head/files/remove?recursive=1&dry_run=1", {"filenames": ["images"]})
+    (kept,) = plan["meta"]["kept"]
+    assert kept["reason"] == f"needed by image {name or 'a' * 32}"

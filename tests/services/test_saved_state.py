@@ -276,6 +276,38 @@ async def test_a_stop_after_a_failure_is_logged_as_no_planned_restart_and_no_unc
     assert [line["unit"] for line in lines if line["event"] == "Service failed to stop cleanly"] == [other]
 
 
+@pytest.mark.parametrize("steps", [("stop",), ("kill", "stop"), ("exit",)])
+async def test_only_a_stop_is_blamed_on_an_operator_also_by_the_next_agent(machine: Machine, steps) -> None:
+    async def blames_operator(supervisor: Supervisor) -> bool:
+        """Then there is no cause to look for in the journal."""
+        await supervisor.table.wait_until_current(ask_systemd=True)
+        (problem,) = supervisor.states.assess(supervisor.unit(ONE)).problems
+        return not any("logs" in command.words for command in problem.advice.commands)
+
+    async with machine.agent() as first:
+        for step in steps:
+            if job := getattr(machine.systemd, step)(ONE):
+                await machine.systemd.ended(job)
+            assert await blames_operator(first) is (step == "stop")
+        await first._saved.save()
+    async with machine.agent() as second:
+        assert await blames_operator(second) is ("stop" in steps)
+
+
+async def test_a_stop_names_only_the_caller_who_has_caused_it(machine: Machine) -> None:
+    async with machine.agent() as supervisor:
+
+        async def run(actions: str, caller: str) -> str:
+            request = await supervisor.parse_request({"status": actions, "services": [ONE]})
+            (result,) = await supervisor.run_actions(request, caller)
+            return result.reason
+
+        assert "an operator stopped it (alice)" in await run("stop", "alice")
+        assert "an operator stopped it (alice)" in await run("stop", "bob")
+        await run("start,stop,start", "carol")
+        assert ONE not in supervisor.states.stopped_by
+
+
 async def test_restarts_of_the_last_hour_are_saved(machine: Machine) -> None:
     async with machine.agent() as first:
         machine.systemd.kill(ONE)

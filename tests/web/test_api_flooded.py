@@ -41,7 +41,7 @@ _CONTEXT.check_hostname, _CONTEXT.verify_mode = False, ssl.CERT_NONE
 
 
 @pytest.fixture(scope="module")
-def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def shared_agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """The agent that is flooded. Both ends may open what the unit allows it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(16384, hard), hard))
@@ -50,6 +50,16 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
             yield made
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.fixture
+def agent(shared_agent: Daemon) -> Iterator[Daemon]:
+    """The same agent. After each flood, it must still run, and have logged no bug."""
+    yield shared_agent
+    assert shared_agent.process.poll() is None
+    log = shared_agent.log
+    for sign in ("Traceback", "raised an exception", "never retrieved", "Cannot accept"):
+        assert sign not in log, log[max(0, log.index(sign) - 2000) :][:6000]
 
 
 @contextlib.contextmanager
@@ -227,12 +237,6 @@ async def test_a_flood_does_not_stop_heartbeats(tmp_path: Path) -> None:
         await eventually(first.heads, lambda heads: heads[second.uid]["state"] == "down")
         with ready(two):  # and finds its way in through the crowd
             await eventually(first.heads, lambda heads: heads[second.uid]["state"] == "up")
-
-
-async def test_the_flooded_agent_logged_no_bug(agent: Daemon) -> None:
-    assert agent.process.poll() is None
-    for sign in ("Traceback", "raised an exception", "never retrieved", "Cannot accept"):
-        assert sign not in agent.log, agent.log[max(0, agent.log.index(sign) - 2000) :][:6000]
 
 
 @pytest.mark.parametrize(("size", "allowed"), [(8000, MAX_LARGE_HANDSHAKES), (30_000, 0)])
