@@ -85,6 +85,7 @@ def test_other_modes_types_and_files_raise_nothing(tmp_path, types, mode):
     assert find_problems(tmp_path, types, mode) == []
 
 
+@pytest.mark.release
 @given(st.text(st.characters(codec="utf-8", exclude_characters="/\0")))
 def test_the_rule_matches_only_its_directory(name):
     tree = Path(f"/srv/a.{name}")

@@ -154,6 +154,7 @@ async def kept(head: Daemon) -> dict[str, str]:
     return {file["filename"]: file["reason"] for file in [*answer["meta"]["kept"], *answer["data"]]}
 
 
+@pytest.mark.release
 async def test_an_uploaded_file_arrives_everywhere_without_a_command(heads: list[Daemon]) -> None:
     one, two, three = heads
     file, copied = File(3 * MIB + 5), File(name="copied.img")

@@ -179,6 +179,7 @@ async def test_a_request_at_any_moment_of_a_decision_does_not_end_later_restarts
         await machine.reaches(ONE, "active")
 
 
+@pytest.mark.release
 @pytest.mark.expects_bug
 @pytest.mark.parametrize(
     ("call", "jobs"), [(f"details of {ONE}", ["restart policy", "service exit"]), (f"job of {ONE}", ["restart"])]

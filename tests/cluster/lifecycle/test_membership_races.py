@@ -93,6 +93,7 @@ async def test_a_leave_that_waits_for_the_cluster_allows_a_backup(tmp_path):
     await leave()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", CHANGES)
 async def test_a_switch_whose_last_sync_fails_ends_and_keeps_the_former_membership(tmp_path, name):
     head, change = await ready_for(name, tmp_path)

@@ -354,6 +354,7 @@ async def test_a_sweep_removes_only_the_marked_files_that_no_record_has_or_had(h
     assert set(os.listdir(head.root)) == {head.old, "replaced", "unmarked", ".fetch-1.part"}
 
 
+@pytest.mark.release
 async def test_transfers_are_limited_and_end_when_the_agent_stops(head):
     readers = [(await announce(head, size=1))[1] for _ in range(MAX_TRANSFERS)]
     assert error(await ask(head, "GET", CONTENT)) == (503, "crowded")

@@ -117,6 +117,7 @@ def ansible_form(field):
     return {"data": f"{body}--b--\r\n", "headers": {"Content-Type": "multipart/form-data; boundary=b"}}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("exists", [False, True])
 @pytest.mark.parametrize(
     ("kind", "field"), [("image", "content"), ("bootconfig", "kernel"), ("bootconfig", "initramfs"), ("repo", "iso")]

@@ -33,6 +33,8 @@ from tests.support.machine.disks import DISKS
 from tests.support.waiting import eventually, wait_for
 from tests.support.web.http import client, served
 
+pytestmark = pytest.mark.release
+
 Line = MutableMapping[str, Any]
 
 

@@ -138,6 +138,7 @@ def results(done: Done) -> list[str]:
     return [one["result"] for _, one in sorted(json.loads(done.stdout).items())]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM, StopObstacle.LAST_HEAD])
 def test_etcd_is_not_restarted_while_the_quorum_needs_it(cluster: Cluster, obstacle: StopObstacle) -> None:
     cluster.stop_check = stop_check(obstacle)
@@ -398,6 +399,7 @@ def test_a_service_that_ends_while_it_settles_stops_the_restart(cluster: Cluster
     assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
 
 
+@pytest.mark.release
 def test_a_service_settles_anew_after_a_failed_health_check(cluster: Cluster) -> None:
     """Three looks take longer than --settle, so only a new start of that time leads to the fourth."""
     running = [ok(details())] * (len(cluster.heads) + 3)
