@@ -41,7 +41,7 @@ class Mode:
     trusts_every_filesystem: bool = False
     """`files.min_age` also holds where a lease may not show every user of a file."""
     etc: Path = Path("/etc")
-    """Has the fstab, the mount units and the exports that keep files of the store."""
+    """Has the fstab, the mount units and the exports that keep files of the store. The TFTP roots are beside it."""
     absent_parts: frozenset[str] = frozenset()
     """What this agent does not have, by the `check` of its findings. Neither the doctor nor GET /readyz misses it."""
     notes: Mapping[str, Text] = field(default_factory=dict)
@@ -58,6 +58,11 @@ class Mode:
     """A client that is not a known head is told to use the Unix socket, and not an installed head's certificate."""
     log_file: Path | None = None
     """Gets a copy of each line of the terminal, as JSON."""
+
+    @property
+    def is_sandboxed(self) -> bool:
+        """Whether the agent runs in its unit. One that a user has started has an `owner`."""
+        return self.owner is None
 
 
 def for_user_units(command: Command) -> Command:

@@ -103,6 +103,8 @@ _UNREAD = {
     "unreadable": "cannot be read",
     "too-large": "is too large to be read",
     "over-limit": "is beyond the limit for all texts",
+    "root-file-system": "is a root file system, which is not searched",
+    "other-file-system": "is a link to another file system, which is not followed",
 }
 
 
@@ -110,9 +112,9 @@ class UnreadText(Struct, frozen=True):
     """A text file that is needed and was not read. What it named at its last reading is kept."""
 
     filename: str
-    """Absolute for the head's own fstab, mount units and exports."""
+    """Absolute for the head's own fstab, mount units and exports, and below `[files] scan_also`."""
     problem: str
-    """`lost`, `empty`, `binary`, `unreadable`, `too-large` or `over-limit`."""
+    """`lost`, `empty`, `binary`, `unreadable`, `too-large`, `over-limit`, `root-file-system` or `other-file-system`."""
     head: str | None = None
     """The uid of its head, if that is another one."""
 

@@ -13,12 +13,12 @@ import aiohttp
 import pytest
 
 from agent import __version__
-from tests.support.agents.daemon import ROOT, UID, Daemon, configure, started
+from tests.support.agents.daemon import PROGRAM, ROOT, UID, Daemon, configure, started
 from tests.support.web.http import client
 
 pytestmark = pytest.mark.release
 
-DAEMON = [sys.executable, "-m", "agent"]
+DAEMON = [sys.executable, *PROGRAM]
 
 
 def ran(*arguments: str) -> subprocess.CompletedProcess[str]:

@@ -16,17 +16,17 @@ from agent.ctl.cli.invalid_config import add_config_error
 from agent.ctl.client.connection import AgentEndpoint, begin_request
 from agent.ctl.client.failures import connection_error, parse_envelope
 from agent.ctl.display.errors import CliError, ExitStatus
-from tests.support.agents.daemon import ROOT, TIMEOUT, configure
+from tests.support.agents.daemon import PROGRAM, ROOT, TIMEOUT, configure
 from tests.support.web import openapi_check
 
 pytestmark = pytest.mark.release
 
-ACTIVATE = """
+ACTIVATE = f"""
 import os, sys
 os.dup2(0, 3)
 os.dup2(1, 4)
 os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS="2", DBUS_SYSTEM_BUS_ADDRESS="unix:path=/nonexistent")
-os.execv(sys.executable, [sys.executable, "-m", "agent", "--config", sys.argv[1]])
+os.execv(sys.executable, [sys.executable, *{PROGRAM!r}, "--config", sys.argv[1]])
 """
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.agents.daemon import ROOT, TIMEOUT, configure, started
+from tests.support.agents.daemon import PROGRAM, ROOT, TIMEOUT, configure, started
 
 pytestmark = pytest.mark.release
 
@@ -59,7 +59,7 @@ def test_everything_but_services_works_and_they_say_what_to_install(python, tmp_
 
 def test_it_takes_the_sockets_of_systemd(python, tmp_path):
     config, passed = configure(tmp_path), tmp_path / "passed"
-    daemon = [python, "-m", "agent", "--config", config]
+    daemon = [python, *PROGRAM, "--config", config]
     command = ["systemd-socket-activate", f"--listen={passed}", *daemon]
     with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, text=True) as process:
         try:

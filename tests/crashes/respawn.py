@@ -21,5 +21,11 @@ if __name__ == "__main__":
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     Path(os.environ["WRITE_FAULTS_HEAD"], "pid").write_text(str(os.getpid()))
     addresses = tuple(os.environ["ADDRESSES"].split())
-    mode = Mode(systemd=SystemdAccess.NONE, addresses=addresses, trusts_every_filesystem=True, runs_etcd_as_child=True)
+    mode = Mode(
+        systemd=SystemdAccess.NONE,
+        addresses=addresses,
+        trusts_every_filesystem=True,
+        runs_etcd_as_child=True,
+        etc=Path("/nonexistent/etc"),
+    )
     raise SystemExit(main(mode=mode))

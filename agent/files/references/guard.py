@@ -85,6 +85,14 @@ def _free_memory() -> None:
 
 
 def _explain(err: BudgetExceeded) -> Message:
+    if err.path.startswith("/"):
+        return Message(
+            "cannot tell which files are needed: the search takes more than {}, most of it for {}. Name only the "
+            "menus and scripts in [files] scan_also, then run: {}",
+            err.limit,
+            escape_non_utf8(err.path),
+            systemctl("reload", "clusterware-head-agent"),
+        )
     if not err.path:
         return Message(
             "cannot tell which files are needed: the search takes more than {}, most of it for the objects and the "

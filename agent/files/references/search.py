@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain
 
 from agent.base.text.advice import Text
@@ -13,6 +13,7 @@ from agent.files.objects.links import StoredObject
 from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph, Mark, Marks, Source
 from agent.files.references.roots.fields import ObjectKey, key_of
+from agent.files.references.roots.host_files import HostReferences
 from agent.files.wire import UnaskedHead, UnreadText
 
 _NAMED_BY_FORMER_TEXT = "a text file names it that was referenced a short time ago"
@@ -35,6 +36,7 @@ class ReferenceSearch:
     """The uids of those among them that should have answered. They may need any file."""
     incomplete: Collection[str] = ()
     """The directories of which the scan has only some files, because of `[files] unsearched`."""
+    of_host: HostReferences = field(default_factory=HostReferences)
 
     def list_unscanned(self) -> list[str]:
         """Return the directories that may have more files than the scan has found."""

@@ -184,7 +184,8 @@ def _select_measured(guessed: Mapping[Mark, Sequence[str]]) -> set[Mark]:
 
 def _place_of(graph: Graph, cause: Mark) -> str:
     if cause.source.file:
-        return f"{escape_non_utf8(cause.source.file)}:{cause.line}"
+        file = escape_non_utf8(cause.source.file)
+        return f"{file}:{cause.line}" if cause.line else file
     field = graph.roots[cause.source]
     return f"the field {field.field} of {field.kind} {field.name or field.uid}"
 

@@ -70,7 +70,7 @@ class UrlsInFiles(NamedTuple):
         """Collect the keys from the text files of a reference graph."""
         users: dict[str, dict[FileReferrer, None]] = {}
         for text in graph.marks.texts:
-            if not text.path:
+            if not text.file:
                 continue  # A field of an object, which `iter_keys_in_fields` covers.
             for key in text.scan.images:
                 users.setdefault(key, {}).update(dict.fromkeys(graph.list_chains(text)))

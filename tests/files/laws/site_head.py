@@ -9,7 +9,7 @@ import os
 from posixpath import dirname, relpath
 
 from agent.peers.event_loop import EventLoop
-from tests.files.laws.sites import CMDLINE, MIRROR, REPOSITORY, ROOT, STORE, Site
+from tests.files.laws.sites import CMDLINE, MENU, MIRROR, REPOSITORY, ROOT, STORE, Site
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.store_files import BINARY, put, put_system
@@ -88,6 +88,8 @@ class SiteHead:
             (self.store / link).parent.mkdir(parents=True, exist_ok=True)
             (self.store / link).symlink_to(relpath(f"/{target}", f"/{dirname(link)}"))
         put(self.store, _JUNK)
+        menu = "".join(f"APPEND fetch={word}\n" for word in self._spell(site, MENU))
+        os.utime(put(self._head.directory, "srv/tftp/pxelinux.cfg/default", menu), (0, next(self._times)))
         self._site = site
         self._contents = contents
         self._run(self._replace_objects(site))

@@ -12,7 +12,9 @@ from hypothesis import strategies as st
 
 CMDLINE = "<cmdline>"
 REPOSITORY = "<repository>"
-FIELDS = (CMDLINE, REPOSITORY)
+MENU = "<menu>"
+FIELDS = (CMDLINE, REPOSITORY, MENU)
+"""Where a chain begins. `MENU` is a text in the TFTP root, outside the store."""
 
 STORE = "<store>"
 """Stands for the absolute path of the store."""

@@ -20,6 +20,7 @@ from tests.files.laws.sites import (
     CMDLINE,
     FIELDS,
     HEAD,
+    MENU,
     MIRROR,
     REPOSITORY,
     ROOT,
@@ -121,6 +122,7 @@ def test_2_a_path_keeps_the_same_files_in_a_field_as_in_a_text(head, site):
     expected = search_with_words_in("start.cfg")
     assert search_with_words_in(CMDLINE) == expected
     assert search_with_words_in(REPOSITORY) == expected
+    assert search_with_words_in(MENU) == expected
 
 
 @tries(5)

@@ -28,9 +28,12 @@ _HIDDEN = (
     "opt/scyld",
     "root",
     "run",
+    "srv/tftp",
+    "tftpboot",
     "tmp",
     "var/lib/clusterware-head-agent",
     "var/lib/systemd",
+    "var/lib/tftpboot",
     "var/log/journal",
     "var/tmp",
 )

@@ -5,7 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.base.text.advice import Message, Text, ctl
-from agent.config import ConfigError, load
+from agent.config import Config, ConfigError, load
+from agent.config.scan_places import find_place_problem
+from agent.config.sections import TFTP_ROOTS
 from agent.ctl.commands.config import views
 from agent.ctl.commands.config.results import CheckedConfig
 from agent.ctl.commands.shared.options import Arguments
@@ -25,6 +27,7 @@ def check_config(arguments: Arguments) -> Result[CheckedConfig]:
     if todo:
         todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))
     todo += storage_directories.find_problems(config)
+    todo += _check_places(config, is_sandboxed=True)
     check = CheckedConfig(arguments.config, config, todo)
     return Result(check, views.checked, views.checked_for_terminal, json=_to_json(check), exit_status=degraded_if(todo))
 
@@ -35,8 +38,23 @@ def _check_dev(path: str) -> Result[CheckedConfig]:
         config = load(Path(path), {})
     except ConfigError as err:
         raise CliError(str(err)) from None
-    check = CheckedConfig(path, config, todo=())
-    return Result(check, views.checked, json=_to_json(check))
+    check = CheckedConfig(path, config, _check_places(config, is_sandboxed=False))
+    return Result(check, views.checked, json=_to_json(check), exit_status=degraded_if(check.todo))
+
+
+def _check_places(config: Config, *, is_sandboxed: bool) -> list[Text]:
+    todo: list[Text] = []
+    for path in config.files.scan_also:
+        if path in TFTP_ROOTS:
+            continue
+        try:
+            if problem := find_place_problem(path, is_optional=False, is_sandboxed=is_sandboxed):
+                todo.append(Message("[files] scan_also: {}. To fix that, {}", *problem))
+        except PermissionError:
+            continue  # The agent has other permissions than this user, and `status` reports those.
+        except OSError as err:
+            todo.append(f"[files] scan_also: {path} cannot be read: {err.strerror}")
+    return todo
 
 
 def _to_json(check: CheckedConfig) -> dict[str, object]:

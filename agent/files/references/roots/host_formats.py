@@ -16,14 +16,28 @@ _EXPORT_TOKEN = re.compile(rb'#[^\n]*|\n|\\\n|(?:"[^"\n]*(?:(?<=\\)\n[^"\n]*){0,
 The bounds are beyond any real path. They limit the memory of a match.
 """
 _QUOTED_CONTINUATION = re.compile(rb"\\\n[ \t]*")
+_OPTION = re.compile(r'(?:"[^"]{0,9999}"|\\.|[^,]){1,9999}')
+_LAYER = re.compile(r"(?:\\.|[^:]){1,9999}")
+_ESCAPED = re.compile(r"\\(.)")
+"""overlayfs takes a comma or a colon literally after a backslash."""
 _SPECIFIER = re.compile(r"%([%a-zA-Z0-9])")
 _FIXED_SPECIFIERS = {"%": "%", "C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t": "/run"}
 """Those of systemd.unit(5) that mean the same in every unit of the system."""
 
 
 def iter_fstab_sources(content: bytes) -> NumberedPaths:
-    """Yield the first field of each entry of fstab(5)."""
-    return ((number, fields[0]) for number, fields in parse_fstab(content))
+    """Yield the first field of each entry of fstab(5), and the absolute paths among its options."""
+    for number, fields in parse_fstab(content):
+        yield number, fields[0]
+        for options in fields[3:4]:
+            yield from ((number, path) for path in _iter_option_values(options) if path.startswith("/"))
+
+
+def _iter_option_values(options: str) -> Iterator[str]:
+    """Yield each value, and each part of a list: `ro,lowerdir=/a:/b` gives `/a:/b`, `/a` and `/b`."""
+    for option in _OPTION.findall(options):
+        value = option.partition("=")[2].replace('"', "")
+        yield from (_ESCAPED.sub(r"\1", part) for part in dict.fromkeys([value, *_LAYER.findall(value)]))
 
 
 def iter_exports(content: bytes) -> NumberedPaths:
@@ -44,7 +58,10 @@ def iter_exports(content: bytes) -> NumberedPaths:
 
 
 def iter_unit_sources(content: bytes) -> NumberedPaths:
-    """Yield each `What=` of a mount unit or its drop-in. systemd takes quotes and backslashes in it literally."""
+    """Yield each `What=` of a mount unit or its drop-in, and the absolute paths in `Options=`.
+
+    systemd takes quotes and backslashes in `What=` literally.
+    """
     section = ""
     for number, line in _iter_unit_lines(content):
         key, _, value = line.partition("=")
@@ -52,6 +69,9 @@ def iter_unit_sources(content: bytes) -> NumberedPaths:
             section = line
         elif section == "[Mount]" and key.rstrip(" \t") == "What":
             yield number, _expand_specifiers(value.lstrip(" \t"))
+        elif section == "[Mount]" and key.rstrip(" \t") == "Options":
+            paths = map(_expand_specifiers, _iter_option_values(value))
+            yield from ((number, path) for path in paths if path.startswith("/"))
 
 
 def _iter_unit_lines(content: bytes) -> Iterator[tuple[int, str]]:

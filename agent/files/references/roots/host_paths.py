@@ -43,6 +43,16 @@ class StoreLocator:
 
         The path need not exist. The links in the store are not followed: the search knows them.
         """
+        place = self.resolve(path)
+        return None if place is None else self._relative_to_store(place)
+
+    def is_safe_to_follow(self, link: str, target: str) -> bool:
+        """Return whether a link stays on its file system, or leads to a local one."""
+        mount = self._find_mount(target)
+        return not mount.point or mount.type in _LOCAL_TYPES or mount.device == self._find_mount(link).device
+
+    def resolve(self, path: str) -> str | None:
+        """Follow the links of a path that are on local disks and outside the store. None if it is invalid. Blocks."""
         if not path.startswith("/") or len(path) > _MAX_PATH:
             return None
         pending = path.split("/")[::-1]
@@ -60,7 +70,7 @@ class StoreLocator:
                     place = "" if target.startswith("/") else place
                 else:
                     place = step
-        return None if links > _MAX_LINKS else self._relative_to_store(place)
+        return None if links > _MAX_LINKS else place
 
     def _read_local_link(self, path: str) -> str | None:
         if path in self._mounts or self._relative_to_store(posixpath.dirname(path)) is not None:

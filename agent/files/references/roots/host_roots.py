@@ -1,0 +1,62 @@
+"""Turns the references of this head into roots of the graph: one for each line, and one for each link. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import chain
+
+from agent.files.references.budget import checkpoint
+from agent.files.references.graph import HOST_FILE, Source
+from agent.files.references.match.edge import Edge, Match
+from agent.files.references.match.scope import Scope, is_boot_file
+from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.roots.host_files import HostEntry, HostReferences
+from agent.files.references.words.word import Scan, Word
+from agent.files.wire import FileReferrer
+
+_MENU_PARTS = ("/grub.cfg", "/grub/system/", "/xnba/n", "/petitboot/", "/pxelinux.cfg/")
+"""GRUB, Cobbler, xCAT and PXELINUX name a node's menu after the node, as in `grub.cfg-01-52-54-00-12-34-56`."""
+
+
+def is_menu(path: str) -> bool:
+    """Return whether a boot loader or an installer may read a file of a TFTP root."""
+    return is_boot_file(path) or path.endswith(".conf") or any(part in f"/{path}" for part in _MENU_PARTS)
+
+
+def list_host_roots(index: StoreIndex, scope: Scope, found: HostReferences) -> dict[Source, FileReferrer]:
+    """The root of an entry has its edge. That of a text's line has words, which the walk matches."""
+    roots = {}
+    for file, number, path in chain(found.entries, _iter_menus_in_store(index, scope, found.store_as_place)):
+        paths = frozenset(index.look_up(path))
+        if paths and "" not in paths:  # A link in the store may lead to its top.
+            edge = Edge(number, Match(path, paths, is_explicit=True))
+            roots[Source(Scan(), edges=[edge], host_file=file)] = _describe(file, number)
+    for file, scan in found.texts.items():
+        checkpoint(file)
+        if scan.images:  # The URLs of the API, which keep an image from a prune. A scan does not have their lines.
+            roots[Source(Scan(images=scan.images), host_file=file)] = _describe(file, 0)
+        for number, line in zip(scan.numbers, scan.lines, strict=True):
+            if words := tuple(word for word in line if _may_be_path(word, index)):
+                roots[Source(Scan((words,), (number,)), host_file=file)] = _describe(file, number)
+    return roots
+
+
+def drop_unmatched(roots: Mapping[Source, FileReferrer]) -> dict[Source, FileReferrer]:
+    """After the walk, return the roots that name something. Most lines do not."""
+    return {root: referrer for root, referrer in roots.items() if root.edges or root.scan.images}
+
+
+def _iter_menus_in_store(index: StoreIndex, scope: Scope, tftp_root: str) -> Iterator[HostEntry]:
+    """If the store is the TFTP root, its menus are kept, and read like any other text of the store."""
+    for path in sorted(filter(is_menu, index.iter_paths())) if tftp_root else ():
+        if index.is_file(path) and not scope.is_in_root(path):
+            yield HostEntry(tftp_root, 0, path)
+
+
+def _may_be_path(word: Word, index: StoreIndex) -> bool:
+    """Most plain words of a menu are keywords and labels. `linux` must not keep each file of that name."""
+    return word.host is not None or "/" in word.text or "." in word.text or index.is_file(word.path)
+
+
+def _describe(file: str, number: int) -> FileReferrer:
+    return FileReferrer("", HOST_FILE, "", file, f"line {number}" if number else "[files] scan_also")
