@@ -60,6 +60,22 @@ def test_all_heads_write_and_report_only_the_versions(cluster):
     wait_until_well(cluster)
 
 
+def test_the_menu_of_a_new_head_keeps_files_only_there(cluster):
+    old, new, _ = cluster.heads
+    files = [new.write("/srv/tftp/default", "APPEND ks=http://head/node.ks\n")]
+    for head in (old, new):
+        files.append(head.write("/srv/store/node.ks", "liveimg --url=http://head/menu.img\n"))
+        files.append(head.write("/srv/store/menu.img", bytes(100)))
+    for head in (new, old):
+        assert "unasked" not in head.api("GET", "/head/files/unused").body["meta"]
+    (use,) = new.api("GET", "/head/files/references?filename=menu.img").data
+    assert (use["name"], use["guess"]) == ("/srv/tftp/default", True)
+    assert not old.api("GET", "/head/files/references?filename=menu.img").data
+    assert "menu.img" in old.run("cw-headctl", "--head", new.uid, "files", "unused").stdout
+    for file in files:
+        file.unlink()
+
+
 def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
     old, new, _ = cluster.heads
     image = new.api("POST", "/images", {"name": "shown"}).data

@@ -32,6 +32,7 @@ class SiteHead:
         self._system = []
         self._times = itertools.count(1)
         self.store = head.store
+        self.menu = head.directory / "srv/tftp/pxelinux.cfg/default"
         put(self.store, _JUNK)
 
     def first_search(self, site):
@@ -89,7 +90,7 @@ class SiteHead:
             (self.store / link).symlink_to(relpath(f"/{target}", f"/{dirname(link)}"))
         put(self.store, _JUNK)
         menu = "".join(f"APPEND fetch={word}\n" for word in self._spell(site, MENU))
-        os.utime(put(self._head.directory, "srv/tftp/pxelinux.cfg/default", menu), (0, next(self._times)))
+        os.utime(put(self.menu.parent, self.menu.name, menu), (0, next(self._times)))
         self._site = site
         self._contents = contents
         self._run(self._replace_objects(site))

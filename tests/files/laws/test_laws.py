@@ -146,6 +146,15 @@ def test_3_a_failed_read_lists_no_further_file_and_leaves_no_trace(head, site_an
     assert head.search() == expected
 
 
+def test_3_holds_for_a_menu_outside_the_store(head):
+    head.reset()
+    head.show(Site(("root.img",), (Word(MENU, HEAD, "root.img"),)))
+    with failing_reads(head.menu):
+        status, answer = head.ask()
+    assert (status, answer["code"]) == (503, "references-unknown")
+    assert not head.search()
+
+
 @tries(5)
 @given(sites() | sites_with_root(), st.data())
 def test_4_a_further_reference_makes_no_file_unused(head, site, data):

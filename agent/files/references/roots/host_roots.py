@@ -55,7 +55,10 @@ def _iter_menus_in_store(index: StoreIndex, scope: Scope, tftp_root: str) -> Ite
 
 def _may_be_path(word: Word, index: StoreIndex) -> bool:
     """Most plain words of a menu are keywords and labels. `linux` must not keep each file of that name."""
-    return word.host is not None or "/" in word.text or "." in word.text or index.is_file(word.path)
+    if word.host is not None or "/" in word.text or "." in word.text:
+        return True
+    # Not `is_file`: a file in the trash must count too.
+    return any(word.may_be_directory or path not in index.subdirectories for path in index.look_up(word.path))
 
 
 def _describe(file: str, number: int) -> FileReferrer:

@@ -36,7 +36,7 @@ UNITS = [
     (b"[Mount]\n#What=/s/no\n ;What=/s/no\nwhat=/s/no\n[Install]\nWhat=/s/no", []),
     (b"[Mount]\nWhat=/s/a\\\n# between\nb.iso\n", [(2, "/s/a b.iso")]),
     (b"[Mount]\n# old \\\nWhat=/s/a\\\\\nWhat=/s/b\\", [(3, "/s/a\\\\"), (4, "/s/b")]),
-    (b"[Mount]\nOptions=ro,\\\nWhat=/s/no", []),
+    (b"[Mount]\nType=ext4,\\\nWhat=/s/no", []),
     (b'[Mount]\nWhat=/s/"a"\\040b=c # d', [(2, '/s/"a"\\040b=c # d')]),
     (b"[Mount]\nWhat=%S/100%%m.iso%", [(2, "/var/lib/100%m.iso%")]),
     (b"[Mount]\nWhat=/s/iso/of-%H/a.iso", [(2, "/s/iso")]),

@@ -58,6 +58,7 @@ async def test_a_word_counts_unless_it_is_a_label_or_a_file_of_the_tftp_root(hea
         "KERNEL images/el9/vmlinuz\n": {"el8/vmlinuz", "el9/vmlinuz"},
         "KERNEL http://head/el8/vmlinuz\n": {"el8/vmlinuz"},
         "APPEND nfsroot=10.0.0.1:/srv/store/el9\n": {"el9/vmlinuz"},
+        "set os el9\nimgargs repo=http://head/${os}/\n": {"el9/vmlinuz"},
         "set role gpu\ninitrd ${base}/${role}.img\n": {"gpu.img"},
     }
     found = {}
