@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import cache, partial
 from itertools import chain
 
 from agent.files.references.budget import checkpoint
@@ -31,12 +32,16 @@ def list_host_roots(index: StoreIndex, scope: Scope, found: HostReferences) -> d
         if paths and "" not in paths:  # A link in the store may lead to its top.
             edge = Edge(number, Match(path, paths, is_explicit=True))
             roots[Source(Scan(), edges=[edge], host_file=file)] = _describe(file, number)
+    computing = {file for file, scan in found.texts.items() if _computes_directory(scan)}
+    may_be_path = cache(partial(_may_be_path, index=index))
     for file, scan in found.texts.items():
         checkpoint(file)
         if scan.images:  # The URLs of the API, which keep an image from a prune. A scan does not have their lines.
             roots[Source(Scan(images=scan.images), host_file=file)] = _describe(file, 0)
+        # After `set os el9`, perhaps in another menu, `http://head/${os}/` means the directory `el9`.
+        is_wanted = partial(may_be_path, with_directories=file in computing or (bool(computing) and is_menu(file)))
         for number, line in zip(scan.numbers, scan.lines, strict=True):
-            if words := tuple(word for word in line if _may_be_path(word, index)):
+            if words := tuple(filter(is_wanted, line)):
                 roots[Source(Scan((words,), (number,)), host_file=file)] = _describe(file, number)
     return roots
 
@@ -53,12 +58,16 @@ def _iter_menus_in_store(index: StoreIndex, scope: Scope, tftp_root: str) -> Ite
             yield HostEntry(tftp_root, 0, path)
 
 
-def _may_be_path(word: Word, index: StoreIndex) -> bool:
+def _computes_directory(scan: Scan) -> bool:
+    return any(word.written and word.ends_as_directory for line in scan.lines for word in line)
+
+
+def _may_be_path(word: Word, index: StoreIndex, *, with_directories: bool) -> bool:
     """Most plain words of a menu are keywords and labels. `linux` must not keep each file of that name."""
     if word.host is not None or "/" in word.text or "." in word.text:
         return True
     # Not `is_file`: a file in the trash must count too.
-    return any(word.may_be_directory or path not in index.subdirectories for path in index.look_up(word.path))
+    return any(with_directories or path not in index.subdirectories for path in index.look_up(word.path))
 
 
 def _describe(file: str, number: int) -> FileReferrer:
