@@ -35,6 +35,10 @@ class Denial(Struct, frozen=True):
     text: Text
 
 
+PRIVATE_FILE = Denial(DenialKind.FILE, "is not readable for the agent, so only root can remove it")
+"""Of a file that may have a secret, and so gets no `chmod`."""
+
+
 class Obstacle(Struct, frozen=True):
     """Why the agent cannot read or move a file. `text` continues a sentence that begins with the filename."""
 

@@ -45,6 +45,8 @@ class KeptFile(Struct, frozen=True):
     """True for a file of a `plan` that is no longer in the store, as after another removal."""
     unwritable: bool | UnsetType = UNSET
     """True if the file counts in one of the trees of `meta.unwritable`."""
+    private: bool | UnsetType = UNSET
+    """True if the agent may not read the file, and offers no command for that. Only root can remove it."""
 
     @classmethod
     def of(cls, filename: str, reason: Text, size: int | None = None, *, failed: bool = False) -> KeptFile:
@@ -168,6 +170,8 @@ class DirectoryUsage(Struct, frozen=True, kw_only=True):
     unmeasured: list[str]
     """Directories whose files are not all counted: at most 100."""
     unasked: list[UnaskedHead]
+    obstacle: KeptFile | UnsetType = UNSET
+    """One of the files that stay because the store itself is not writable, with the remedy."""
 
 
 class DanglingLink(Struct, frozen=True):
@@ -307,6 +311,8 @@ class UnusedMeta(Totals):
     """The highest directories whose files are all in `data`."""
     unwritable: NotRequired[list[UnwritableTree]]
     """At most 1000, the largest first."""
+    private_total: NotRequired[int]
+    """How many of `kept_total` are `private`, if any are."""
 
 
 class RemovalMeta(UnusedMeta, DeletionMeta):

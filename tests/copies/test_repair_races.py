@@ -31,12 +31,16 @@ from agent.copies.wire import CopyAction, CopyState, FailureCause, Outcome
 from agent.files.disk.local_store import LocalFileStore
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
+from tests.files.disk.test_permissions import as_agent, files, root
+from tests.files.unused.test_unwritable_directories import put
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
+
+__all__ = ["files", "root"]
 
 GOOD = b"\0good"
 BAD = b"\0evil"
@@ -114,8 +118,9 @@ class Head:
         self.checker = checker
         self.spares = SpareFinder(DISKS, catalog, checker, store, root)
         self.fetcher = WatchedFetcher(DISKS, self.other, self.spares, catalog, parts, live)
-        trash = FilesSetup(store).service.trash
-        self.own = SlowOwnCopies(DISKS, catalog, checker, store, None, live)
+        self.files = FilesSetup(store)
+        trash = self.files.service.trash
+        self.own = SlowOwnCopies(DISKS, catalog, checker, store, self.files.all_references, live)
         self.service = CopyService(
             DISKS, catalog, checker, self.fetcher, parts, store, trash, self.own, lambda: self.is_witness, live
         )
@@ -340,3 +345,17 @@ async def test_a_disk_that_hangs_during_a_read_leaves_a_whole_copy_whole(head: H
     with pytest.raises(DiskHangs):
         await head.checker.read(copy, ["sha256"], hang, from_disk=False)
     assert await head.checker.check(file, "none") == copy
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("away", "said"), [(None, "1 other file there (iso/b)"), ("down", "other files there")])
+async def test_the_command_for_a_closed_directory_names_what_else_it_exposes(root, files, away, said) -> None:
+    put(root, "iso/a", "iso/b", "iso/kept", "iso/needed")
+    head = Head(root, files)
+    head.files.set(keep=("kept",))
+    head.files.references.filenames.add("iso/needed")
+    head.files.references.away = away
+    with as_agent(), pytest.raises(Conflict) as refusal:
+        await head.own.move_to_trash(await head.own.read("iso/a"))
+    assert said in refusal.value.reason
+    assert refusal.value.reason.endswith(f"Run: chmod g+w {root}/iso")

@@ -62,7 +62,7 @@ def fail_file_operations(head: Head, trashed: str) -> None:
     head.run("cw-headctl", "files", "restore", trashed, check=False)
 
     def have_both_failed() -> bool:
-        head.run("cw-headctl", "files", "rm", STUCK_FILE, "--yes", check=False)
+        head.api("POST", "/head/files/remove", {"filenames": [STUCK_FILE]})  # cw-headctl would only make a plan.
         return set(wait_for_finding(head, "file-operation-failed")["items"]) == {STUCK_FILE, trashed}
 
     wait_for(have_both_failed, "the file to be old enough for a removal")

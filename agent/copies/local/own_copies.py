@@ -22,6 +22,7 @@ from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.references.service import References
+from agent.files.unused.exposed_files import explain_obstacle
 
 
 class OwnCopies:
@@ -99,7 +100,8 @@ class OwnCopies:
             with caused_by(FileEventCause.REPAIR):
                 (obstacle,) = await self._store.move_to_trash([entry])
             if obstacle:
-                raise Conflict(Message("the damaged copy {}", obstacle.message))
+                reason = await explain_obstacle(self._references, copy.filename, obstacle)
+                raise Conflict(Message("the damaged copy {}", reason))
 
     @asynccontextmanager
     async def open(self, reference: Mapping[str, Any]) -> AsyncIterator[OpenFile]:

@@ -20,7 +20,7 @@ from agent.base.text.advice import command
 from agent.files.disk.permission_problems import attribute_problem, read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, is_io_error
 from agent.files.disk.syscalls import BTRFS, CIFS, EXT4, NFS, SMB2, TMPFS, XFS, read_attributes
-from agent.files.file_entries import Denial, DenialKind, FileStat, Obstacle
+from agent.files.file_entries import PRIVATE_FILE, Denial, DenialKind, FileStat, Obstacle
 
 _TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
 """The file systems on which a lease shows every user of a file (tests/files/disk/test_files_in_use.py)."""
@@ -132,12 +132,20 @@ def _open_problem(store: StoreRoot, filename: str, err: OSError) -> Obstacle:
     if err.errno == errno.EWOULDBLOCK:
         return IN_USE
     if err.errno == errno.EACCES:
+        if _is_in_root_file_system(store, filename):
+            return Obstacle(PRIVATE_FILE.text, is_error=True, denial=PRIVATE_FILE)
         with suppress(OSError):
             directory, name = store.open_parent(filename)
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
             problem = read_problem(store.full_path(filename), status, store.group)
             return replace(problem, denial=Denial(DenialKind.FILE, problem.text)) if "/" in filename else problem
     return Obstacle(f"cannot be opened: {err.strerror}", is_error=True, is_io_error=is_io_error(err))
+
+
+def _is_in_root_file_system(store: StoreRoot, filename: str) -> bool:
+    """Judge by directories. After a removal, the files by which a search recognizes a root are gone."""
+    tops = (Path(store.path, parent) for parent in Path(filename).parents[:-1])
+    return any(os.path.isdir(top / "etc") and os.path.isdir(top / "usr") for top in tops)
 
 
 def is_unchanged(status: os.stat_result, file: FileStat) -> bool:

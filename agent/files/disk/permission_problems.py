@@ -8,7 +8,8 @@ from __future__ import annotations
 import grp
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -73,6 +74,8 @@ class MoveRights(Struct, frozen=True):
             rights = "w" if status.st_mode & stat.S_ISGID else "ws"
             grant = _grant_command(rights, path, status, group)
             problem = Obstacle.with_command(f"is not writable for group {_group_name(group)}", grant)
+            if _has_limiting_acl(path):
+                problem = Obstacle.error(_explain_acl(group))
             denial = _UNWRITABLE
         if problem:
             problem = Obstacle(Message("{} {}", quoted_path(path), problem), is_error=True, denial=denial)
@@ -98,6 +101,40 @@ def tree_access_command(paths: Sequence[str], group: int) -> Command:
     chgrp = ("-exec", "chgrp", "-h", _group_name(group), "{}", ";")
     chmod = ("-exec", "chmod", "g+rwx,o-wt", "{}", ";")
     return command("find", *paths, *select, *chgrp, *chmod, root=True)
+
+
+def find_acl_problems(root: str, top: str, mounts: Container[str], group: int) -> dict[str, str]:
+    """Return the directories of a tree for which `tree_access_command` is wrong. Paths are relative to `root`."""
+    found = []
+    pending = [top]
+    while pending:
+        directory = pending.pop()
+        if directory in mounts:
+            continue
+        path = f"{root}/{directory}"
+        if _has_limiting_acl(path):
+            found.append(directory)
+        with suppress(PermissionError, FileNotFoundError, NotADirectoryError), os.scandir(path) as entries:
+            pending += (f"{directory}/{entry.name}" for entry in entries if entry.is_dir(follow_symlinks=False))
+    return dict.fromkeys(found, _explain_acl(group))
+
+
+def _has_limiting_acl(path: str) -> bool:
+    """With an ACL, the group's bits are its mask (acl(5)). `chmod g+rwx` is harmless only if all is granted already."""
+    try:
+        os.getxattr(path, "system.posix_acl_access", follow_symlinks=False)
+        has_full_mask = os.lstat(path).st_mode & stat.S_IRWXG == stat.S_IRWXG
+    except OSError:
+        return False
+    return not (has_full_mask and os.access(path, os.R_OK | os.W_OK | os.X_OK, effective_ids=True))
+
+
+def _explain_acl(group: int) -> str:
+    """No command: setfacl raises the mask too, and only the site knows whom that should limit."""
+    return (
+        f"has an ACL, and a change of its mode would only widen the mask. Give group {_group_name(group)} full access "
+        "in that ACL, or remove the files as root"
+    )
 
 
 def _group_name(group: int) -> str:

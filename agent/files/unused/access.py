@@ -7,7 +7,7 @@ anything is kept, or may be.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from itertools import chain
 
 from msgspec import UNSET
@@ -16,13 +16,14 @@ from msgspec.structs import replace
 from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import format_bytes, join_some
 from agent.files.failures import FailedRemoval
-from agent.files.file_entries import DenialKind
+from agent.files.file_entries import PRIVATE_FILE, DenialKind
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
 from agent.files.references.match.store_index import iter_parents, parent_of
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.denied_files import DeniedFile, add_up_trees
+from agent.files.unused.exposed_files import list_exposed, warn_of_exposed
 from agent.files.unused.finder import SearchResult, UnusedFileFinder, explain_protection
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile
@@ -49,48 +50,56 @@ class AccessAdviser:
         tops = {path for path in directories if directories.isdisjoint(iter_parents(path))}
         in_trees, single = await asyncio.to_thread(_divide, named.denied, tops)
         safe = await self._select_safe_parents(named, single, overrule=overrule)
-        await asyncio.to_thread(_describe_denied, named, in_trees, safe)
+        await asyncio.to_thread(_describe_denied, named, tops, in_trees, safe)
         named.unwritable = await asyncio.to_thread(add_up_trees, (file.stat for file in in_trees), tops)
         closed = chain((file.stat.filename for file in in_trees), named.references.scan.denied)
         needy = await asyncio.to_thread(tops.intersection, chain.from_iterable(map(iter_parents, closed)))
         if not needy:
             return
-        removable = await asyncio.to_thread(_list_removable, named)
+        unneeded = await asyncio.to_thread(_list_unneeded, named)
         granted: list[str] = []
         advice: list[KeptFile] = []
         for top in sorted(needy):
-            if keepers := await self._find_keepers(named, top, removable, overrule=overrule):
+            if keepers := await self._find_keepers(named, top, unneeded, overrule=overrule):
                 advice += await asyncio.to_thread(_refuse, top, keepers, in_trees, overrule=overrule)
+            elif acls := await self._store.find_acls(top):
+                _withdraw_read_commands(named, [top])
+                advice.append(await asyncio.to_thread(_name_acls, top, acls))
             else:
                 granted.append(top)
         if granted:
+            removable = await asyncio.to_thread(unneeded.difference, named.linked)
             advice.append(await self._offer(named, granted, len(removable)))
         named.access = advice
 
     async def _select_safe_parents(
         self, named: SearchResult, files: Iterable[DeniedFile], *, overrule: bool
-    ) -> set[str]:
-        """Return those directories of these files below which nothing is kept."""
+    ) -> dict[str, list[str]]:
+        """Return those directories of these files below which nothing is kept, each with its other files."""
         search = named.references
-        safe = set[str]()
+        safe = {}
+        filenames = await asyncio.to_thread(set[str], (file.stat.filename for file in named.denied))
         for parent in sorted({parent_of(file.stat.filename) for file in files})[:_MAX_SINGLE_DIRECTORIES]:
-            removable = await asyncio.to_thread(_list_removable, named)
+            unneeded = await asyncio.to_thread(_list_unneeded, named)
             others = await asyncio.to_thread(
-                list, (path for path in _iter_files(search, parent) if path not in removable)
+                list, (path for path in _iter_files(search, parent) if path not in unneeded)
             )
             if await asyncio.to_thread(any, map(search.graph.marks.find, others)):
                 continue
-            removable |= _list_removable(await self._finder.examine(others, search))
-            if not await self._find_keepers(named, parent, removable, overrule=overrule):
-                safe.add(parent)
+            unneeded |= _list_unneeded(await self._finder.examine(others, search))
+            if not await self._find_keepers(named, parent, unneeded, overrule=overrule):
+                safe[parent] = await list_exposed(self._references, search.graph, parent, filenames)
         return safe
 
-    async def _find_keepers(self, named: SearchResult, top: str, removable: Set[str], *, overrule: bool) -> _Keepers:
+    async def _find_keepers(self, named: SearchResult, top: str, unneeded: Set[str], *, overrule: bool) -> _Keepers:
         """Also look at what no scan lists: links, mounts, and hidden or unreadable places."""
         search = named.references
         if search.unanswered:
             return {top: "may be needed by a head that gave no answer"}
-        keepers = await asyncio.to_thread(_find_in_search, search, top, removable, overrule=overrule)
+        if tables := search.of_host.unread:
+            return {top: f"may be mounted or exported by {tables[0].filename}, which {tables[0].explanation}"}
+        keepers = await asyncio.to_thread(_find_in_search, search, top, unneeded, overrule=overrule)
+        keepers |= await asyncio.to_thread(_find_host_entries, search, top, overrule=overrule)
         private = _below(top, search.scan.denied)
         for path in await self._finder.list_changing(private):
             keepers[path] = "is not readable, and has changed within files.min_age"
@@ -104,13 +113,11 @@ class AccessAdviser:
 
     async def _offer(self, named: SearchResult, tops: Sequence[str], removable: int) -> KeptFile:
         """Return the command. It replaces those for the single directories that the agent may not read."""
-        private = {escape_non_utf8(path) for top in tops for path in _below(top, named.references.scan.denied)}
-        named.skipped = [
-            KeptFile(one.filename, "is not readable for the agent") if one.filename in private and one.command else one
-            for one in named.skipped
-        ]
+        private = _withdraw_read_commands(named, tops)
         names = [escape_non_utf8(top) for top in tops]
         sentences = [f"Nothing but permissions keeps the files below {join_some(names)}."]
+        if await asyncio.to_thread(any, (_below(top, named.linked) for top in tops)):
+            sentences.append("Files with a hard link elsewhere may still stay.")
         if private:
             sentences.append(f"The agent cannot look into {join_some(sorted(private))}: check that no node needs them.")
         sentences.append(
@@ -120,6 +127,24 @@ class AccessAdviser:
         needs_force = safety_refusal(removable, named.scanned, named.referenced)
         sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
         return KeptFile.of(names[0], Message("{}: {}", " ".join(sentences), await self._store.access_command(tops)))
+
+
+def _withdraw_read_commands(named: SearchResult, tops: Sequence[str]) -> set[str]:
+    """Drop the commands for the directories in these trees that the agent may not read. Returns their names."""
+    private = {escape_non_utf8(path) for top in tops for path in _below(top, named.references.scan.denied)}
+    named.skipped = [
+        KeptFile(one.filename, "is not readable for the agent") if one.filename in private and one.command else one
+        for one in named.skipped
+    ]
+    return private
+
+
+def _name_acls(top: str, reasons: Mapping[str, str]) -> KeptFile:
+    first, *others = sorted(reasons)
+    text = f"{first} {reasons[first]}."
+    if others:
+        text += f" The same holds for {join_some(others)}."
+    return KeptFile(escape_non_utf8(top), escape_non_utf8(text))
 
 
 def _below(top: str, paths: Iterable[str]) -> list[str]:
@@ -142,31 +167,42 @@ def _divide(denied: Iterable[DeniedFile], tops: Set[str]) -> tuple[list[DeniedFi
     return in_trees, single
 
 
-def _list_removable(result: SearchResult) -> set[str]:
-    """Return the files that nothing but a mode keeps. Every root file system has unreadable ones, such as `shadow`."""
-    denied = (file for file in result.denied if file.denial.kind is not DenialKind.ATTRIBUTE and not file.other_reason)
-    return {*(file.stat.filename for file in result.unused), *(file.stat.filename for file in denied)}
+def _list_unneeded(result: SearchResult) -> set[str]:
+    """Return the files that nothing but a mode or a hard link keeps. To replace one name changes no other.
+
+    Every root file system has unreadable files, such as `shadow`.
+    """
+    denied = (file.stat.filename for file in result.denied if not file.other_reason)
+    immutable = {file.stat.filename for file in result.denied if file.denial.kind is DenialKind.ATTRIBUTE}
+    return {*(file.stat.filename for file in result.unused), *denied, *result.linked} - immutable
 
 
-def _describe_denied(named: SearchResult, in_trees: Iterable[DeniedFile], safe: Set[str]) -> None:
+def _describe_denied(
+    named: SearchResult, tops: Set[str], in_trees: Iterable[DeniedFile], safe: Mapping[str, Sequence[str]]
+) -> None:
     """Only the answer gets a command for a directory. In the journal, it would outlast the check that it is safe."""
     folded = {file.stat.filename for file in in_trees}
     rows: dict[str, KeptFile] = {}
     for file in named.denied:
         path = file.stat.filename
-        reason = file.denial.text if file.is_unwritable else file.remedy
+        denial = file.denial
+        if denial.kind is DenialKind.FILE and not tops.isdisjoint(iter_parents(path)):
+            denial = PRIVATE_FILE  # Whoever names a tree has not chosen to disclose this file.
+        is_private = denial is PRIVATE_FILE
+        reason = denial.text if file.is_unwritable or is_private else file.remedy
         if file.other_reason is None:
             named.failed.append(FailedRemoval(file.stat, reason))
         if file.is_unwritable and path not in folded:
             refusal = Message("{}. Only root can remove it: that directory may have needed files", reason)
-            reason = file.remedy if parent_of(path) in safe else refusal
+            parent = parent_of(path)
+            reason = warn_of_exposed(denial, file.remedy, safe[parent]) if parent in safe else refusal
         name = escape_non_utf8(path)
         row = KeptFile.of(name, file.other_reason or reason, file.stat.allocated, failed=file.other_reason is None)
-        rows[name] = replace(row, unwritable=path in folded or UNSET)
+        rows[name] = replace(row, unwritable=path in folded or UNSET, private=is_private or UNSET)
     named.kept = [rows.get(file.filename, file) for file in named.kept]
 
 
-def _find_in_search(search: ReferenceSearch, top: str, removable: Set[str], *, overrule: bool) -> _Keepers:
+def _find_in_search(search: ReferenceSearch, top: str, unneeded: Set[str], *, overrule: bool) -> _Keepers:
     graph = search.graph
 
     def is_needed(path: str) -> bool:
@@ -175,7 +211,7 @@ def _find_in_search(search: ReferenceSearch, top: str, removable: Set[str], *, o
             return True
         return search.explain_released(path, is_overruled=overrule) is not None
 
-    keepers = {path: "stays" for path in _iter_files(search, top) if path not in removable}
+    keepers = {path: "stays" for path in _iter_files(search, top) if path not in unneeded}
     marked = [*graph.marks.paths, *graph.former_marks.paths]
     keepers |= {path: "is referenced" for path in (top, *_below(top, marked)) if is_needed(path)}
     # A path through a link marks only its target.
@@ -186,6 +222,19 @@ def _find_in_search(search: ReferenceSearch, top: str, removable: Set[str], *, o
     unknown = set(search.list_unscanned()).difference(search.scan.denied)
     keepers |= dict.fromkeys(_below(top, unknown), "was not scanned")
     return keepers | dict.fromkeys(_below(top, search.scan.mounts), "is a mount point")
+
+
+def _find_host_entries(search: ReferenceSearch, top: str, *, overrule: bool) -> _Keepers:
+    """Return what this head exports, mounts or links to. A plan can show and overrule only an entry that has files."""
+    index = search.graph.index
+    keepers = {}
+    for entry in search.of_host.entries:
+        targets = index.follow_links(entry.path)
+        if overrule and any(index.is_file(path) or any(_iter_files(search, path)) for path in targets):
+            continue
+        place = f"{entry.file}:{entry.line}" if entry.line else entry.file
+        keepers |= dict.fromkeys(_below(top, (entry.path, *targets)), f"is named by {place}")
+    return keepers
 
 
 def _refuse(top: str, keepers: _Keepers, denied: Collection[DeniedFile], *, overrule: bool) -> list[KeptFile]:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.base.text.advice import Text
 from agent.files.batches import batches
-from agent.files.file_entries import Denial, DenialKind, FileStat
+from agent.files.file_entries import PRIVATE_FILE, Denial, DenialKind, FileStat
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.match.store_index import iter_parents, parent_of
@@ -42,7 +42,7 @@ class DeniedFile(Struct, frozen=True, gc=False):
     def describe(self) -> KeptFile:
         """Describe it for a request that has not named it."""
         kept = KeptFile.of(escape_non_utf8(self.stat.filename), self.denial.text, self.stat.allocated)
-        return replace(kept, unwritable=self.is_unwritable or UNSET)
+        return replace(kept, unwritable=self.is_unwritable or UNSET, private=self.denial is PRIVATE_FILE or UNSET)
 
 
 async def find_unwritable_trees(store: FileStore, denied: Sequence[DeniedFile]) -> list[UnwritableTree]:

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from functools import cache, partial
 from itertools import chain
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from agent.base.errors import NotFound
@@ -21,7 +22,7 @@ from agent.files.references.service import References
 from agent.files.unused.finder import SearchResult, UnusedFile, UnusedFileFinder, explain_protection
 from agent.files.unused.guessed_files import name_guess, name_root
 from agent.files.unused.usage_tally import MAX_ENTRIES, Keeper, UsageTally
-from agent.files.wire import DirectoryUsage
+from agent.files.wire import DirectoryUsage, KeptFile
 
 FindImageFiles = Callable[[ReferenceSearch], Awaitable[Collection[str]]]
 """Returns the files that only unused images keep."""
@@ -87,6 +88,7 @@ class DirectoryMeter:
             trash=sum(file.size for file in trash),
             unmeasured=await asyncio.to_thread(_list_unmeasured, search, top),
             unasked=list(search.unasked),
+            obstacle=await asyncio.to_thread(_find_obstacle, result, top) or UNSET,
         )
 
     async def _add_files(self, tally: UsageTally, files: Iterable[tuple[str, Keeper]]) -> None:
@@ -126,13 +128,21 @@ def _group_kept(result: SearchResult, top: str) -> _Groups:
     """A reason with a command stays in `files unused`: as plain text, the command would lose its head."""
     groups: _Groups = {}
     otherwise_unused = {file.stat.filename for file in result.denied if file.needs_only_access}
+    blocked = {file.filename for file in result.blocked}
     for file in result.kept:
         if is_within(path := unescape_non_utf8(file.filename), top):
             reason = "an obstacle, which the list of unused files explains" if file.command else file.reason
-            if file.unwritable:
+            if file.unwritable or path in blocked:
                 reason = "not writable for the agent"
             groups.setdefault(Keeper("other", reason, path in otherwise_unused), []).append(path)
     return groups
+
+
+def _find_obstacle(result: SearchResult, top: str) -> KeptFile | None:
+    for file in result.blocked:
+        if file.obstacle and is_within(file.filename, top):
+            return KeptFile.of(escape_non_utf8(file.filename), file.obstacle.text)
+    return None
 
 
 def _count_freed(unused: Sequence[UnusedFile], top: str, tally: UsageTally) -> tuple[Counter[str], int]:

@@ -171,6 +171,7 @@ class FileService:
         """
         if dry_run:
             search = await self._search(filenames, modified or {}, overrule=overrule, recursive=recursive)
+            self._report(await asyncio.to_thread(_list_failures_of_plan, search))
             refusal = None if force else _safety_refusal(search)
             return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
         work = "remove unused files"
@@ -180,6 +181,7 @@ class FileService:
                     await self._store.prepare_removal()
                     await self._maintenance_lock.settle_commits()  # The search keeps the files of unsettled ones.
                     search = await self._search(filenames, modified or {}, overrule=overrule, recursive=recursive)
+                    self._report(search.failed)
                     refusal = _safety_refusal(search)
                     if refusal and not force:
                         raise Conflict(f"{refusal} (An HTTP client confirms that with ?force=1.)", code="suspicious")
@@ -299,10 +301,11 @@ class FileService:
                 self.finder, search, filenames, modified, overrule=overrule, recursive=recursive
             )
             await self._access.explain(search, overrule=overrule)
-        # Also in a dry run: the plan leaves these files out, so no later request names them.
-        with caused_by(FileEventCause.REMOVAL):
-            self.failures.report_removal(search.failed)
         return search
+
+    def _report(self, failures: Sequence[FailedRemoval]) -> None:
+        with caused_by(FileEventCause.REMOVAL):
+            self.failures.report_removal(failures)
 
     async def _search_needed(self, files: Sequence[UnusedFile], lock: RenewableLock) -> set[str]:
         """Search the whole store again. Returns the names of those files that are needed now."""
@@ -336,6 +339,12 @@ class FileService:
                 size = sum(file.size for file in removal.removed)
                 log.info("Unused files removed", files=len(removal.removed), bytes=size, kept=len(removal.kept))
         return removal
+
+
+def _list_failures_of_plan(search: SearchResult) -> list[FailedRemoval]:
+    """A plan leaves failed files out, so no later request reports them. A closed directory is the site's choice."""
+    closed = {file.stat.filename for file in search.denied if file.is_unwritable}
+    return [failure for failure in search.failed if failure.file.filename not in closed]
 
 
 def _safety_refusal(search: SearchResult) -> str | None:

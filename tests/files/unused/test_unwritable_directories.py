@@ -6,6 +6,7 @@ import asyncio
 import ctypes
 import os
 import stat
+import struct
 import subprocess
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
@@ -21,6 +22,7 @@ from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.failures import FailedRemoval
 from agent.files.findings import check_scan
 from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.roots.host_files import HostFiles
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.records.record import Kind, Record
 from agent.tls.cluster_members import ClusterMembers, Head
@@ -63,11 +65,12 @@ def raise_cap_lease():
 
 @asynccontextmanager
 async def agent(root, *referenced, cmdline="", other_heads=None, **keys):
-    """A file service with the agent's rights. Nothing is young unless `min_age` says so."""
+    """A file service with the agent's rights. Nothing is young unless `min_age` says so. Its /etc is `.etc`."""
     store = TrustingFileStore(DISKS, root)
     boot = Record(Kind.BOOTCONFIG, "b" * 32, 1, {"cmdline": cmdline}, "boot")
-    site = FilesSetup(store, SetReferences(set(referenced), others=[boot]), other_heads=other_heads)
-    site.set(root=root, **keys)
+    tables = HostFiles(DISKS, root / ".etc", root)
+    site = FilesSetup(store, SetReferences(set(referenced), others=[boot]), other_heads=other_heads, host_files=tables)
+    site.set(root=root, scan_also=(), **keys)
     try:
         with as_agent():
             raise_cap_lease()
@@ -182,6 +185,10 @@ async def test_one_command_opens_a_tree_and_nothing_else(root, top):
     assert (len(removal.removed), removal.meta["kept"]) == (len(names) - 1, [])
 
 
+def export(path):
+    return f'mkdir .etc; echo "$PWD/{path} *(rw)" > .etc/exports'
+
+
 KEEPERS = {
     "a reference": ("", {"cmdline": "http://head1/el7/b/x"}),
     "a guess": ("", {"cmdline": "http://head1/elsewhere/x"}),
@@ -190,7 +197,10 @@ KEEPERS = {
     "an open file": ("", {}),
     "an immutable file": ("chattr +i el7/b/x", {}),
     "an immutable directory": ("chattr +i el7/b", {}),
-    "a hard link": ("ln el7/b/x ../other", {}),
+    "an empty export": (f"mkdir el7/b/e; {export('el7/b/e')}", {}),
+    "a hidden export": (f"mkdir el7/b/.e; {export('el7/b/.e')}", {}),
+    "an export in a private directory": (f"mkdir el7/b/e; chmod 700 el7/b; {export('el7/b/e')}", {}),
+    "an export through a link": (f"mkdir el7/b/e; ln -s el7/b l; {export('l/e')}", {}),
     "a mount": ("mkdir el7/b/m", {}),
     "a mount in a private directory": ("mkdir el7/b/m; chmod 700 el7/b", {}),
     "a reference into a private directory": ("chmod 700 el7/b", {"cmdline": "http://head1/el7/b/x"}),
@@ -266,7 +276,10 @@ async def test_the_secrets_of_a_removed_root_do_not_fail_the_next_cleanup(root):
     sh(root, *list_grants(meta))
     async with agent(root) as service:
         await service.remove(["node"], recursive=True, force=True)
-        kept = (await service.remove()).meta["kept"]
+        assert "chmod" not in str((await lasting(service))["node/etc/shadow"])
+        nightly = (await service.remove()).meta
+        assert (list_grants(nightly), nightly["private_total"]) == ([], 1)
+        kept = nightly["kept"]
         assert [(file.filename, bool(file.failed)) for file in kept] == [("node/etc/shadow", False)]
         assert await lasting(service) == {}
 
@@ -281,6 +294,91 @@ async def test_each_tree_is_counted_whole_though_the_list_of_files_is_cut(root):
     assert {(entry.other_reason, entry.size - entry.unwritable) for entry in usage.entries} == {
         ("not writable for the agent", 0)
     }
+
+
+@pytest.mark.parametrize("name", ["el7", "el7/a/w"])
+@pytest.mark.parametrize("overrule", [False, True])
+async def test_no_command_while_a_table_of_exports_is_unread(root, name, overrule):
+    put(root, "el7/a/w")
+    sh(root, f"{export('other')}; chmod 600 .etc/exports")
+    assert list_grants(await plan(root, [name], overrule=overrule)) == []
+
+
+@pytest.mark.parametrize(("exported", "grants"), [("el7/a", 1), ("el7/empty", 0), ("el70", 1)])
+async def test_only_an_export_that_the_plan_shows_can_be_overruled(root, exported, grants):
+    put(root, "el7/a/w")
+    sh(root, f"mkdir -p {exported}; {export(exported)}")
+    assert len(list_grants(await plan(root, ["el7"], overrule=True))) == grants
+
+
+@pytest.mark.parametrize("mode", ["755", "775"])
+async def test_a_hard_link_keeps_only_its_own_file(root, mode):
+    put(root, "9.4/old.rpm", "9.4/os/same.rpm", "9.5/new.rpm")
+    sh(root, f"ln 9.4/os/same.rpm 9.5; chmod {mode} 9.4/os")
+    (grant,) = list_grants(await plan(root, ["9.4"], "9.5/same.rpm"))
+    sh(root, grant)
+    async with agent(root, "9.5/same.rpm") as service:
+        removal = await service.remove(["9.4"], recursive=True)
+    assert [file.filename for file in removal.removed] == ["9.4/old.rpm"]
+
+
+def set_acl(path, group, rights, mask):
+    """As `setfacl -m g:GROUP:RIGHTS,m::MASK` does on a directory with the mode 755."""
+    entries = [(1, 7, -1), (4, 5, -1), (8, rights, group), (16, mask, -1), (32, 5, -1)]
+    value = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    os.setxattr(path, "system.posix_acl_access", value)
+
+
+@pytest.mark.parametrize(
+    ("name", "directory", "mask"), [("el7", "el7", 5), ("el7", "el7/a/.empty", 7), ("el7/a/w", "el7/a", 5)]
+)
+async def test_an_acl_is_named_in_place_of_the_command(disk_root, name, directory, mask):
+    put(disk_root, "el7/a/w", "el7/b/x")
+    sh(disk_root, f"mkdir -p {directory}; chmod 700 el7/b")
+    set_acl(disk_root / directory, OTHER_USER, 7, mask)
+    meta = await plan(disk_root, [name])
+    assert [grant for grant in list_grants(meta) if name == "el7" or "g+rx" not in grant] == []
+    reason = meta.get("access", meta["kept"])[0].reason
+    assert ("ACL" in reason, directory in reason) == (True, True)
+
+    set_acl(disk_root / directory, AGENT, 7, 7)
+    for grant in list_grants(await plan(disk_root, [name])):
+        sh(disk_root, grant)
+    assert (await plan(disk_root, [name]))["kept"] == []
+
+
+async def test_a_plan_reports_each_failure_but_that_of_a_closed_directory(root):
+    put(root, "el7/closed/a", "el7/private")
+    sh(root, "chmod g+w el7; chmod 600 el7/private")
+    async with agent(root) as service:
+        meta = (await service.remove(["el7"], recursive=True, dry_run=True)).meta
+        assert [file.failed for file in meta["kept"]] == [True, True]
+        assert list(await lasting(service)) == ["el7/private"]
+
+
+async def test_only_a_private_file_that_is_named_itself_gets_a_chmod(root):
+    put(root, "old/a.key", "old/b.key")
+    sh(root, "chmod g+w old; chmod 600 old/*")
+    meta = await plan(root, ["old"])
+    assert (list_grants(meta), meta["private_total"]) == ([], 2)
+    assert len(list_grants(await plan(root, ["old/a.key"]))) == 1
+
+
+async def test_the_command_for_a_named_file_says_which_others_lose_their_protection(root):
+    put(root, *(f"iso/{name}" for name in "abcdef"), "iso/below/g")
+    for file in (await plan(root, ["iso/a", "iso/b"]))["kept"]:
+        assert "4 other files" in file.reason
+        assert "iso/c, iso/d, iso/e and 1 more" in file.reason
+    assert "other file" not in (await plan(root, ["iso/below/g"]))["kept"][0].reason
+
+
+async def test_the_usage_of_a_closed_store_has_the_command_once(root):
+    put(root, "a.iso", "old/b.iso")
+    root.chmod(0o2755)
+    async with agent(root) as service:
+        usage = await service.directories.measure("", lambda search: asyncio.sleep(0, ()))
+    assert [entry.reason for entry in usage.entries] == ["not writable for the agent"] * 2
+    assert usage.obstacle.command == f"chmod g+w {root}"
 
 
 DIRECTORIES = ("el7", "el7/os", "el7/os/deep", "el7/updates", "el70")

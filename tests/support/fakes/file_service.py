@@ -13,6 +13,8 @@ from agent.base.jobs.loops import Loops
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore
+from agent.files.references.roots.host_files import HostFiles
+from agent.files.references.roots.host_texts import HostTexts
 from agent.files.references.service import References
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.files.unused.file_service import FileService
@@ -104,6 +106,7 @@ class FilesSetup:
     synchronized: bool = True
     refusal: str | None = None
     other_heads: OtherHeads | None = None
+    host_files: HostFiles | None = None
 
     def __post_init__(self) -> None:
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
@@ -116,6 +119,7 @@ class FilesSetup:
             self.live,
             self.clock,
             self.other_heads,
+            host_files=HostTexts(self.host_files, self.live) if self.host_files else None,
         )
         self.service = FileService(
             self.store,
