@@ -111,7 +111,7 @@ def safety_refusal(unused: int, scanned: int, referenced: int) -> str | None:
     if not unused:
         return None
     if not referenced:
-        return "no object refers to any file of the store, so every file would go. Is this the right database?"
+        return "no object refers to any file of the store. Either none is registered yet, or the database is wrong."
     if 2 * unused > scanned:
         return f"{unused} of {scanned} files would go, more than half of the store's files. Is this the right database?"
     return None

@@ -133,6 +133,17 @@ class UnaskedHead(Struct, frozen=True):
     reason: str
 
 
+class Caveats(Struct, frozen=True, kw_only=True):
+    """Why nodes may need files that look unused."""
+
+    no_objects: bool = False
+    """The store has files, and no object refers to any."""
+    is_tftp_root: bool = False
+    """The store is a path of `[files] scan_also`. No menu names the boot loaders in it."""
+    scan_also: tuple[str, ...] = ()
+    """The paths of that key that exist."""
+
+
 class UsageEntry(Struct, frozen=True, kw_only=True):
     """A file or directory. `needed`, `guessed`, `unused` and `other` are bytes on the disk, and add up to `size`."""
 
@@ -172,6 +183,7 @@ class DirectoryUsage(Struct, frozen=True, kw_only=True):
     unasked: list[UnaskedHead]
     obstacle: KeptFile | UnsetType = UNSET
     """One of the files that stay because the store itself is not writable, with the remedy."""
+    caveats: Caveats | UnsetType = UNSET
 
 
 class DanglingLink(Struct, frozen=True):
@@ -301,7 +313,10 @@ class UnusedMeta(Totals):
     """Those of `files.unsearched`."""
     kept_groups: NotRequired[list[KeptGroup]]
     """All files that only guesses keep, by guess: at most 1000 groups, the largest first."""
+    caveats: NotRequired[Caveats]
     unread: NotRequired[list[UnreadText]]
+    unread_total: NotRequired[int]
+    """The number of all, if `unread` has only the first 1000."""
     unasked: NotRequired[list[UnaskedHead]]
     unsearched: NotRequired[list[str]]
     """Large directories, each with a final slash, and files that were not searched for references: at most 1000."""
@@ -319,6 +334,8 @@ class RemovalMeta(UnusedMeta, DeletionMeta):
     """`refused` is the reason why the removal needs `force`, with `dry_run`."""
 
     refused: NotRequired[str]
+    above_watermark: NotRequired[bool]
+    """True if the disk is so full that these files may be deleted after an hour in the trash."""
     overruled: NotRequired[list[OverruledReference]]
     """With `overrule`: the guesses that may mean these files. At most 1000, in which different words come first."""
     overruled_total: NotRequired[int]

@@ -8,7 +8,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.text.advice import AdviceStep
-from agent.files.wire import RollbackNeed, UnaskedHead
+from agent.files.wire import Caveats, RollbackNeed, UnaskedHead
 
 Source = Literal["agent", "platform"]
 ImageKey = str
@@ -76,6 +76,7 @@ class StoreUsageMeta(TypedDict):
     """`has_entries` says that this agent answers GET /head/files/usage/entries."""
 
     has_entries: NotRequired[bool]
+    caveats: NotRequired[Caveats]
 
 
 class StoreUsage(Struct, frozen=True):
@@ -130,6 +131,8 @@ class PruneResult(Struct, frozen=True):
     """The heads whose text files may use more images than this head knows."""
     rollbacks: list[RollbackNeed] = []
     """The rollbacks that need some of `images`."""
+    above_watermark: bool = False
+    """This head's disk is so full that the files may be deleted after an hour in the trash."""
 
 
 class RestoredImage(Struct, frozen=True):

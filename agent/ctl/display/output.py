@@ -42,11 +42,14 @@ def print_result(result: AnyResult, *, as_json: bool) -> None:
         eprint_result(notice(*diagnostics))
 
 
-def format_result(result: AnyResult, stream: TextIO) -> list[str]:
+def format_result(result: AnyResult, stream: TextIO, *, with_diagnostics: bool = False) -> list[str]:
     """Return the lines of a result, in the form for that stream."""
     if terminal := open_terminal(stream):
         return terminal.render(result.for_terminal())
-    return format_for_pipe(result.for_pipe())
+    blocks = result.for_pipe()
+    if with_diagnostics:
+        blocks += select_diagnostics(blocks)
+    return format_for_pipe(blocks)
 
 
 def set_head_namer(namer: Callable[[str], str]) -> None:
@@ -107,9 +110,9 @@ def print_usage_warning(text: str) -> None:
 
 
 def eprint_result(result: AnyResult) -> None:
-    """Print a result to standard error."""
+    """Print a result to standard error, with its diagnostics."""
     try:
-        for line in format_result(result, sys.stderr):
+        for line in format_result(result, sys.stderr, with_diagnostics=True):
             print(line, file=sys.stderr, flush=True)
     except OSError:
         discard_output(sys.stderr)  # On a full disk, `cw-headctl files rm 2> FILE` must still work.

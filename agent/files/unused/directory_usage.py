@@ -89,6 +89,7 @@ class DirectoryMeter:
             unmeasured=await asyncio.to_thread(_list_unmeasured, search, top),
             unasked=list(search.unasked),
             obstacle=await asyncio.to_thread(_find_obstacle, result, top) or UNSET,
+            caveats=result.caveats or UNSET,
         )
 
     async def _add_files(self, tally: UsageTally, files: Iterable[tuple[str, Keeper]]) -> None:

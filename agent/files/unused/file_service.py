@@ -20,6 +20,7 @@ from agent.base.jobs.loops import Loops
 from agent.base.text.advice import Text
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches, split_into_rounds
+from agent.files.existing_site import advise_protection
 from agent.files.failures import FailedRemoval, FileFailures
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
@@ -71,6 +72,7 @@ class RemovalResult:
     """Files that the search found unused and that were kept, each with the reason."""
     refusal: str | None = None
     """With `dry_run`: why the removal would be refused without `force`."""
+    above_watermark: bool = False
 
     @property
     def meta(self) -> RemovalMeta:
@@ -78,6 +80,8 @@ class RemovalResult:
         meta = cast("RemovalMeta", result_meta(self.removed, [*self.kept, *self.search.kept], self.search))
         if self.refusal is not None:
             meta["refused"] = self.refusal
+        if self.above_watermark and self.removed:
+            meta["above_watermark"] = True
         if self.search.overruled.total:
             meta["overruled"] = list(self.search.overruled.listed)
             meta["overruled_total"] = self.search.overruled.total
@@ -107,6 +111,7 @@ class FileService:
         self._store = store
         self._references = references
         self._maintenance_lock = lock
+        self._live = live
         self._loops = loops
         self._scan_loop = loops.add(SCAN_JOB, SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
         self._trash_loop = loops.add(
@@ -173,7 +178,8 @@ class FileService:
             search = await self._search(filenames, modified or {}, overrule=overrule, recursive=recursive)
             self._report(await asyncio.to_thread(_list_failures_of_plan, search))
             refusal = None if force else _safety_refusal(search)
-            return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
+            files = [file.stored_file for file in search.unused]
+            return RemovalResult(search, files, refusal=refusal, above_watermark=await self.is_trash_deleted_early())
         work = "remove unused files"
         with self._removals.claim(work, data=self._maintenance_lock.describe(work)):
             try:
@@ -227,6 +233,14 @@ class FileService:
     async def disk_usage(self) -> DiskUsage:
         """Measure the store's disk."""
         return await self._store.disk_usage()
+
+    async def is_trash_deleted_early(self) -> bool:
+        """Return whether the disk is known to be so full that a removed file may be deleted after an hour."""
+        try:
+            usage = await self._store.disk_usage()
+        except Unavailable:  # A warning must not fail the operation.
+            return False
+        return self._store.has_reliable_leases and usage.percent > self._live.config.files.trash_watermark
 
     async def problem(self) -> Text | None:
         """Return why files cannot be removed now, or None."""
@@ -317,7 +331,7 @@ class FileService:
         return set(await asyncio.to_thread(search.explain_needed, filenames))
 
     async def _remove(self, search: SearchResult, lock: RenewableLock) -> RemovalResult:
-        removal = RemovalResult(search)
+        removal = RemovalResult(search, above_watermark=await self.is_trash_deleted_early())
         guessed = await asyncio.to_thread(search.references.find_guesses, (one.stat.filename for one in search.unused))
         filenames = await asyncio.to_thread(set, (file.stored_file.filename for file in search.unused))
         await self._references.note_removal(filenames, set(map(escape_non_utf8, guessed)))
@@ -348,4 +362,5 @@ def _list_failures_of_plan(search: SearchResult) -> list[FailedRemoval]:
 
 
 def _safety_refusal(search: SearchResult) -> str | None:
-    return safety_refusal(len(search.unused), search.scanned, search.referenced)
+    refusal = safety_refusal(len(search.unused), search.scanned, search.referenced)
+    return refusal and f"{refusal} {advise_protection(search.references.of_host.places)}"

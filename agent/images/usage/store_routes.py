@@ -7,11 +7,7 @@ from agent.config import LiveConfig
 from agent.files.typed_names import resolve_typed_directory
 from agent.files.wire import MEASURE_DIRECTORY, DirectoryUsage
 from agent.images.usage.store_usage import StoreUsageMeter
-from agent.images.wire import (
-    MEASURE_STORE,
-    StoreUsage,
-    StoreUsageMeta,
-)
+from agent.images.wire import MEASURE_STORE, StoreUsage
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -19,7 +15,8 @@ from agent.web.router import Route, RouteAccess
 @Route(MEASURE_STORE, RouteAccess.KNOWN_HEAD)
 async def show_store_usage(request: RequestContext, meter: StoreUsageMeter) -> Result[StoreUsage]:
     """Show the store's disk usage: booted files, unused images, unused files, kept files, and the trash."""
-    return Result(await meter.measure(), meta=StoreUsageMeta(has_entries=True))
+    usage, meta = await meter.report()
+    return Result(usage, meta=meta)
 
 
 @Route(MEASURE_DIRECTORY, RouteAccess.KNOWN_HEAD, parameters=("directory",))

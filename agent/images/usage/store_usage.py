@@ -13,7 +13,7 @@ from agent.files.unused.finder import SearchResult
 from agent.files.wire import DirectoryUsage
 from agent.images.usage.image_files import find_booted_files
 from agent.images.usage.service import UsageService
-from agent.images.wire import Share, StoreUsage
+from agent.images.wire import Share, StoreUsage, StoreUsageMeta
 
 REST_FACTOR = 500
 """After a measurement, the periodic scans do without one for so many times as long as it took."""
@@ -69,6 +69,14 @@ class StoreUsageMeter:
         now = self._clock.monotonic()
         self._due = now + min(MAX_REST, REST_FACTOR * (now - started))
         return self.last_usage
+
+    async def report(self) -> tuple[StoreUsage, StoreUsageMeta]:
+        """Scan the store, and return its shares with the API's `meta`. Raises Unavailable."""
+        result = await self._files.find_unused()
+        meta = StoreUsageMeta(has_entries=True)
+        if result.caveats:
+            meta["caveats"] = result.caveats
+        return await self.measure(result), meta
 
     async def measure_directory(self, name: str) -> DirectoryUsage:
         """Measure the entries of a directory. Raises NotFound and Unavailable."""

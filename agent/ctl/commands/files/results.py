@@ -9,6 +9,7 @@ from msgspec import Struct
 from agent.base.text.advice import Text
 from agent.copies.wire import CopyState, Outcome
 from agent.files.wire import (
+    Caveats,
     DirectoryUsage,
     FileReferrer,
     KeptFile,
@@ -38,6 +39,7 @@ class DiskShares(Struct, frozen=True):
     has_entries: bool
     """The agent can measure a directory. One before 0.9.0 cannot."""
     has_quorum: bool
+    caveats: Caveats | None
 
 
 class DirectoryListing(Struct, frozen=True):

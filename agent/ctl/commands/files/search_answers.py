@@ -30,13 +30,13 @@ class RemovalAnswer:
         return {
             "removed": self._raw_files,
             "kept": self._raw_meta["kept"],
-            **select_details(self._raw_meta, "dangling", "rollbacks", "unwritable", "access"),
+            **select_details(self._raw_meta, "dangling", "rollbacks", "unwritable", "access", "above_watermark"),
         }
 
 
 def select_details(raw_meta: Mapping[str, object], *names: str) -> dict[str, object]:
     """Return these fields and what the search could not know, unless empty. An agent before 0.5.0 has none."""
-    return {name: raw_meta[name] for name in (*names, "unread", "unasked") if raw_meta.get(name)}
+    return {name: raw_meta[name] for name in (*names, "caveats", "unread", "unasked") if raw_meta.get(name)}
 
 
 def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> RemovalAnswer:
@@ -49,6 +49,7 @@ def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> Removal
         "kept": [file for file in _concatenate(searches, "kept") if not file.get("gone")],
         "kept_total": _add_up(searches, "kept_total") - gone_total,
         "gone_total": gone_total,
+        "private_total": _add_up(searches, "private_total"),
         "kept_groups": _concatenate([dry_run], "kept_groups"),
         "directories": _concatenate([dry_run], "directories"),
         "unwritable": _concatenate([dry_run], "unwritable"),
@@ -72,6 +73,7 @@ def _merge_removed(parts: Sequence[RemovalReply], raw_meta: dict[str, Any]) -> R
         "bytes": _add_up(parts, "bytes"),
         "dangling": _concatenate(parts, "dangling"),
         "rollbacks": _concatenate(parts, "rollbacks"),
+        "above_watermark": any(part.raw_meta.get("above_watermark") for part in parts),
     }
     return RemovalAnswer([file for part in parts for file in part.raw_data], raw_meta | removed)
 

@@ -45,7 +45,8 @@ def list_references(arguments: Arguments) -> Result[References]:
     if arguments.filename:
         filename = resolve_filename(arguments.agent, arguments.filename)
     reply = request(arguments.agent, LIST_REFERENCES.query(filename=filename), doing="list the references")
-    return Result(References(reply.data, arguments.filename), views.references, json=reply.raw_data)
+    found = References(reply.data, arguments.filename)
+    return Result(found, views.references, views.references_for_terminal, json=reply.raw_data)
 
 
 def list_missing(arguments: Arguments) -> Result[MissingFiles]:
@@ -70,7 +71,9 @@ def show_usage(arguments: Arguments) -> Result[DiskShares] | Result[DirectoryLis
         return _show_directory(arguments)
     reply = request(arguments.agent, MEASURE_STORE, doing="measure the file store")
     has_entries = reply.meta.get("has_entries", False)
-    disk = DiskShares(reply.data, has_entries=has_entries, has_quorum=reply.stale_seconds is None)
+    disk = DiskShares(
+        reply.data, has_entries=has_entries, has_quorum=reply.stale_seconds is None, caveats=reply.meta.get("caveats")
+    )
     return Result(disk, usage_views.disk_usage, json=reply.raw_data)
 
 

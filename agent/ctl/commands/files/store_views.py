@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Hashable, Iterator
 
 from agent.base.text.advice import Message, command, ctl
 from agent.base.text.formatting import join_some
+from agent.ctl.commands.files.kept_views import file_line
 from agent.ctl.commands.files.results import MissingFiles, References
 from agent.ctl.display.blocks import Block, Line, Prose, Table
 from agent.ctl.display.formats import format_count
 from agent.files.wire import FileReferrer, MissingMeta
 
 _REFERENCE_COLUMNS = ("file", "object", Prose("field"))
+_MAX_EQUAL = 20
+"""Of more equal references to a file than these, a terminal shows only examples."""
+_EXAMPLES = 3
 
 
 def references(found: References) -> Iterator[Block]:
@@ -23,6 +28,26 @@ def references(found: References) -> Iterator[Block]:
         yield Table((*_REFERENCE_COLUMNS, "guess"), rows)
     else:
         yield Table(_REFERENCE_COLUMNS, list(map(_reference_row, found.referrers)))
+
+
+def references_for_terminal(found: References) -> Iterator[Block]:
+    """Shorten the references of one kind to one file. A TFTP root may have a menu for each of thousands of nodes."""
+    counts = Counter(map(_group_of, found.referrers))
+    seen = Counter[Hashable]()
+    shown = []
+    omitted = Counter[str]()
+    for referrer in found.referrers:
+        group = _group_of(referrer)
+        seen[group] += 1
+        if counts[group] <= _MAX_EQUAL or seen[group] <= _EXAMPLES:
+            shown.append(referrer)
+        else:
+            omitted[referrer.filename] += 1
+    yield from references(References(shown, found.filename))
+    for filename, count in omitted.items():
+        yield file_line(f"Not shown: {count} more such references to {filename}")
+    if omitted:
+        yield "A pipe and --json get all."
 
 
 def missing_files(missing: MissingFiles) -> Iterator[Block]:
@@ -62,6 +87,13 @@ def _count_missing(meta: MissingMeta) -> Iterator[Line]:
         yield Message("Other heads have {} of them. To see which, and how to get them: {}", available, ctl("status"))
     if here and here == referenced:
         yield Message("None of them is there. Is the store's file system mounted? Run: {}", command("findmnt"))
+
+
+def _group_of(referrer: FileReferrer) -> Hashable:
+    """A host file counts with the start of its path, so that the menus in /srv/tftp do not hide /etc/fstab."""
+    name = referrer.name or ""
+    place = tuple(name.split("/")[:3]) if name.startswith("/") else ()
+    return referrer.filename, referrer.kind, referrer.guess, place
 
 
 def _reference_row(referrer: FileReferrer) -> tuple[str, str, str]:

@@ -15,11 +15,14 @@ from agent.ctl.commands.files.kept_views import (
     USAGE_HINT,
     file_line,
     format_access,
+    format_caveats,
     format_dangling,
     format_kept,
     format_overruled,
+    may_advise_removal,
 )
 from agent.ctl.commands.files.results import Removal, RemovalPlan, UnusedFiles
+from agent.ctl.commands.shared.early_deletion import EARLY_DELETION
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM
 from agent.ctl.display.blocks import Block, Prose, Table, Variant, age
@@ -44,10 +47,12 @@ def with_folding(view: Callable[..., Iterator[Block]], meta: UnusedMeta) -> tupl
 
 def unused_files(unused: UnusedFiles, folded: Sequence[str] = ()) -> Iterator[Block]:
     """Render the unused files, and why others are kept."""
+    caveats = unused.meta.get("caveats")
     if unused.files:
         yield _file_table(_fold(unused.files, folded, 1))
         advice = Message("To remove: {}", ctl("files", "rm")) if unused.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
-        yield Message("{}. {}", _format_total(unused.meta), advice)
+        total = _format_total(unused.meta)
+        yield Message("{}. {}", total, advice) if may_advise_removal(caveats) else f"{total}."
     else:
         yield "No file is unused."
     yield from format_kept(unused.meta)
@@ -55,6 +60,7 @@ def unused_files(unused: UnusedFiles, folded: Sequence[str] = ()) -> Iterator[Bl
     has_largest = any(group.largest is not UNSET for group in unused.meta.get("kept_groups", ()))
     if folded or has_largest or unused.meta.get("unwritable"):
         yield Variant(None, USAGE_HINT)
+    yield from format_caveats(caveats)
 
 
 def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Block]:
@@ -64,8 +70,11 @@ def removal_plan(plan: RemovalPlan, folded: Sequence[str] = ()) -> Iterator[Bloc
     yield from format_dangling(plan.meta, "would lead")
     yield from format_overruled(plan.meta)
     yield from format_rollback_needs(plan.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
+    yield from format_caveats(plan.meta.get("caveats"), is_refused=bool(plan.refusal))
     yield from format_access(plan.meta)
     yield Message("{} would go to the trash of {}.", _format_total(plan.meta), plan.head_name)
+    if plan.meta.get("above_watermark"):
+        yield EARLY_DELETION
     if plan.refusal:
         yield f"Without --force this is refused: {plan.refusal}"
 
@@ -83,6 +92,7 @@ def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
     yield from format_rollback_needs(removal.meta.get("rollbacks", ()), _ROLLBACK_USES_TRASH)
     if removal.meta.get("access"):
         yield from format_overruled(removal.meta)
+        yield from format_caveats(removal.meta.get("caveats"))
         yield from format_access(removal.meta)
     if files:
         if removal.meta.get("directories"):
@@ -90,6 +100,8 @@ def removed(removal: Removal, folded: Sequence[str] = ()) -> Iterator[Block]:
         undo = ctl("files", "restore", *operands(files[0].filename))
         yield Message("In the trash: {}. To restore one: {}", _format_total(removal.meta), undo)
         yield Message("The space is freed when the trash expires. To free it now: {}", ctl("files", "empty-trash"))
+        if removal.meta.get("above_watermark"):
+            yield EARLY_DELETION
     elif removal.has_errors and removal.is_dry_run:
         yield "Nothing would be removed."
     elif removal.has_errors:

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import format_bytes, join_some
-from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line
+from agent.ctl.commands.files.kept_views import USAGE_HINT, file_line, format_caveats, may_advise_removal
 from agent.ctl.commands.files.results import DirectoryListing, DiskShares
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
-from agent.ctl.display.blocks import Block, Line, Prose, Table, Variant
+from agent.ctl.display.blocks import Block, Diagnostic, Line, Prose, Table, Variant
 from agent.ctl.display.formats import format_count
 from agent.files.wire import DirectoryUsage, UsageEntry
 
@@ -44,10 +44,11 @@ def disk_usage(disk: DiskShares) -> Iterator[Block]:
         yield _UNUSED_HINT
     if usage.trash.files:
         yield Message("To see the trash: {}", ctl("files", "trash"))
-        if disk.has_quorum:
+        if disk.has_quorum and may_advise_removal(disk.caveats):
             yield Variant(None, _EMPTY_TRASH_HINT)
     if disk.has_entries:
         yield Variant(None, USAGE_HINT)
+    yield from format_caveats(disk.caveats)
 
 
 def directory_for_pipe(listing: DirectoryListing) -> Iterator[Block]:
@@ -64,14 +65,16 @@ def directory_for_terminal(listing: DirectoryListing) -> Iterator[Block]:
         yield Message("To look into a directory: {}", ctl("files", "usage", *operands(inner.name)))
     if usage.has_unused_images:
         yield _IMAGES_HINT
-    if usage.total.unused:
-        yield _advise_removal(usage) if listing.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
-    yield from _advise_access(usage)
-    if usage.total.guessed:
-        yield from _advise_review(usage)
+    may_remove = may_advise_removal(usage.caveats or None)
+    if may_remove:
+        if usage.total.unused:
+            yield _advise_removal(usage) if listing.has_quorum else NO_REMOVAL_WITHOUT_QUORUM
+        yield from _advise_access(usage)
+        if usage.total.guessed:
+            yield from _advise_review(usage)
     if usage.trash:
         yield Message("The trash has another {}. To see it: {}", format_bytes(usage.trash), ctl("files", "trash"))
-        if listing.has_quorum:
+        if listing.has_quorum and may_remove:
             yield _EMPTY_TRASH_HINT
 
 
@@ -89,6 +92,9 @@ def _render_entries(usage: DirectoryUsage, entries: Sequence[UsageEntry]) -> Ite
         reason = "hidden, unreadable, outside the store or its file system, or excluded by [files] unsearched."
         yield file_line(f"Not fully measured: {join_some(usage.unmeasured)}", reason)
     yield from format_unasked(usage.unasked)
+    if usage.obstacle:
+        yield Diagnostic(usage.obstacle.message)
+    yield from format_caveats(usage.caveats or None)
 
 
 def _entry_row(entry: UsageEntry) -> tuple[str | None, ...]:

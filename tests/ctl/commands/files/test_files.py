@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from agent.base.text import advice
 from agent.ctl.display.errors import ExitStatus
 from agent.files.disk.permission_problems import tree_access_command
-from agent.files.wire import KeptFile, StoredFile, TrashEntry, UnwritableTree
+from agent.files.wire import FileReferrer, KeptFile, StoredFile, TrashEntry, UnreadText, UnwritableTree
 from tests.support.ctl.running import ONE, ctl, files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 from tests.support.ctl.terminal import on_screen
@@ -157,3 +157,33 @@ def test_a_terminal_gets_the_trash_to_empty_by_directory(tmp_path: Path) -> None
         piped = ctl(agent.socket, "files", "empty-trash", "--dry-run").stdout
     assert [row.split("  ")[0] for row in rows] == ["mirrors/el7/ (30 files)", "x.iso", "iso/y.iso"]
     assert ("60.0 KiB" in rows[0], piped.count(".rpm")) == (True, 30)
+
+
+@pytest.mark.parametrize("words", [("unused",), ("rm",), ("rm", "0.iso"), ("rm", "--recursive", "iso")])
+def test_a_terminal_gets_a_shared_remedy_and_the_private_files_once(tmp_path: Path, words: tuple[str, ...]) -> None:
+    kept = [KeptFile.of(f"{n}.iso", advice.Message("closed. Run: {}", chmod("g+w", "/s"))) for n in range(9)]
+    kept += [KeptFile(f"etc/{n}", "is private", private=True) for n in range(6)]
+    requests = ("GET /head/files/unused", PLAN, f"{REMOVAL}?dry_run=1", f"{REMOVAL}?dry_run=1&recursive=1")
+    with scripted(tmp_path, dict.fromkeys(requests, files([], kept, private_total=6))) as agent:
+        screen = "\n".join(on_screen(agent.socket, "files", *words, columns=200))
+        piped = ctl(agent.socket, "files", *words).stdout
+    assert (screen.count("chmod"), "0.iso, 1.iso, 2.iso and 6 more" in screen) == (1, True)
+    assert (screen.count("etc/"), "6 files" in screen, "Only root" in screen) == (1, True, True)
+    assert "To list them" not in screen
+    assert (piped.count("chmod"), piped.count("etc/")) == (9, 6)
+
+
+def test_a_plan_counts_the_unread_files_that_it_does_not_name(tmp_path: Path) -> None:
+    unread = [UnreadText(f"/srv/tftp/{n}", "unreadable") for n in range(1000)]
+    with scripted(tmp_path, {PLAN: files([FILE], unread=unread, unread_total=1500)}) as agent:
+        shown = ctl(agent.socket, "files", "rm", operator=lambda: "n").stderr.partition("Continue?")[0]
+    assert (shown.count("/srv/tftp/"), "1480 more" in shown) == (20, True)
+
+
+def test_a_terminal_shortens_equal_references(tmp_path: Path) -> None:
+    names = [*(f"/srv/tftp/node{n}/menu" for n in range(2000)), "/etc/fstab"]
+    answer = ok([FileReferrer("x.iso", "host file", "", name, "line 2", guess=True) for name in names])
+    with scripted(tmp_path, {"GET /head/files/references": answer}) as agent:
+        screen = "\n".join(on_screen(agent.socket, "files", "references"))
+        assert ctl(agent.socket, "files", "references").stdout.count("x.iso") == len(names)
+    assert (screen.count("/menu"), "1997 more" in screen, "/etc/fstab" in screen) == (3, True, True)

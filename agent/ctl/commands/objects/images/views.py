@@ -8,6 +8,7 @@ from agent.base.text.advice import Message, Text, ctl
 from agent.base.text.formatting import format_bytes, format_duration, join_some
 from agent.ctl.commands.objects.formats import format_size, recorded_time
 from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
+from agent.ctl.commands.shared.early_deletion import EARLY_DELETION
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
 from agent.ctl.display.blocks import Block, Prose, Table, age
@@ -120,6 +121,8 @@ def prune_plan(plan: PruneResult) -> Iterator[Block]:
         yield f"Unused for {format_duration(plan.older_than)} or more: {_format_total(plan)}."
     else:
         yield "Nothing to prune."
+    if plan.above_watermark:
+        yield EARLY_DELETION
 
 
 def prune_done(done: PruneResult) -> Iterator[Block]:
@@ -138,6 +141,8 @@ def prune_done(done: PruneResult) -> Iterator[Block]:
         ctl("--all-heads", "files", "rm"),
     )
     yield f"They can be restored from there for {format_duration(done.trash_ttl)}, or less if the disk gets full."
+    if done.above_watermark:
+        yield EARLY_DELETION
 
 
 def prune_undone(undo: UndoResult) -> Iterator[Block]:
