@@ -197,6 +197,18 @@ async def test_a_damaged_copy_fails_its_head_and_warns_on_the_others(heads: Thre
     assert elsewhere.detail == "head2 has a damaged copy of 1 file: kernel (whole on head1, head3)"
 
 
+@pytest.mark.parametrize("is_shorter", [False, True])
+async def test_a_repair_says_that_it_undoes_a_rebuild(heads: ThreeStores, *, is_shorter: bool) -> None:
+    heads.copies[TWO].differing.add("kernel")
+    if is_shorter:
+        heads.stores[TWO].put("kernel", b"")
+    for uid in (ONE, TWO):
+        (finding,) = await status(heads, uid)
+        sync, register = finding.advice.commands
+        assert (str(sync), "old content" in finding.todo) == (finding.command, True)
+        assert register == ctl("images", "set", "kernel", "--content", "kernel", on=TWO)
+
+
 async def test_a_repair_is_advised_only_with_a_checksum(heads: ThreeStores) -> None:
     heads.stores[TWO].put("kernel", b"")
     (finding,) = await status(heads, TWO)

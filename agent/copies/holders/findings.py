@@ -35,6 +35,8 @@ _MISSING = "missing files"
 _DAMAGED = "damaged files"
 _MAX_SPARE_SEARCHES = 3
 """Each search lists the trash. A finding is about its first files."""
+_MAX_REBUILT = 3
+"""The files that a finding names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +240,7 @@ def _check_damaged_here(facts: HolderFacts, files: Sequence[FileHolders]) -> lis
     incomplete = facts.incomplete or {}
     findings = check_incomplete_files(incomplete)
     if available := [file for file in map(view.of, incomplete) if file.sources and self_uid not in file.sources]:
-        todo, sync = _advise(facts, self_uid, available, facts.with_checksum)
+        todo, sync = _advise_repair(facts, self_uid, available)
         detail = Message("{}; {} can supply a whole copy", findings[0].description, _name_sources(view, available))
         findings = [reword(_with_command(findings[0], sync), detail=detail, todo=todo)]
     differing = [file for file in files if self_uid in file.damaged and file.filename not in incomplete]
@@ -251,11 +253,31 @@ def _check_damaged(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -
         return []
     view = facts.view
     detail = f"{_name_head(view, uid)} has a damaged copy of {_count(files)}: {_list_with_sources(view, files)}"
-    todo, sync = _advise(facts, uid, files, facts.with_checksum)
+    todo, sync = _advise_repair(facts, uid, files)
     # A damaged copy fails the head that has it, because its nodes get that copy.
     make_finding = failed if uid == view.self_uid else warning
     items = [file.filename for file in files]
     return [make_finding(_DAMAGED, _subject(view, uid), detail, todo, cause="file-damaged", command=sync, items=items)]
+
+
+def _advise_repair(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> tuple[Message, Command | None]:
+    """A file that was rebuilt under its name looks like a corrupt one. Only the administrator can tell them apart."""
+    todo, sync = _advise(facts, uid, files, facts.with_checksum)
+    if sync is None:
+        return todo, None
+    todo = Message("{}. If a file was rebuilt in place, that brings the old content back", todo)
+    for file in files[:_MAX_REBUILT]:
+        # With an absolute path, the whole advice would be hidden from other heads.
+        path = f"./{file.filename}" if file.filename.startswith("-") else file.filename
+        if register := _find_upload_command(facts.named.get(file.filename), path):
+            todo = Message(
+                "{}. Only if {} was rebuilt on purpose, run this instead, in the store's directory on {}: `{}`",
+                todo,
+                file.filename,
+                head(uid),
+                replace(register, on=uid),
+            )
+    return todo, sync
 
 
 def _advise(
@@ -306,19 +328,19 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
     return todo
 
 
-def _find_upload_command(file: NamedFile | None) -> Command | None:
+def _find_upload_command(file: NamedFile | None, source: str = "FILE") -> Command | None:
     """Return the command that replaces a file in an object that names it."""
     for path in sorted(file.fields) if file else ():
         _kind, uid, name = path.split("/", 2)
         match name.removesuffix(".filename"):
             case "content":
-                return ctl("images", "set", uid, "--content", "FILE")
+                return ctl("images", "set", uid, "--content", source)
             case "kernel":
-                return ctl("bootconfigs", "set", uid, "--kernel", "FILE")
+                return ctl("bootconfigs", "set", uid, "--kernel", source)
             case "initramfs":
-                return ctl("bootconfigs", "set", uid, "--initramfs", "FILE")
+                return ctl("bootconfigs", "set", uid, "--initramfs", source)
             case "iso":
-                return ctl("repos", "set", uid, "--iso", "FILE")
+                return ctl("repos", "set", uid, "--iso", source)
             case _:
                 continue
     return None
