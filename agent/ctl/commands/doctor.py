@@ -113,7 +113,11 @@ def _collect_findings(arguments: Arguments, report: AgentReport, failure: CliErr
     """Return the findings of the agent and of this machine, sorted. `failure` is why the report is empty."""
     on_host = []
     if not arguments.agent.head and not arguments.dev_directory:  # With --dev, it has no units and no system files.
-        on_host = run_host_checks(arguments.agent.socket, arguments.config, report.version)
+        # If the agent cannot use its store, its own finding has the command for the store's mode.
+        is_reported = any(finding.check == "files" and finding.level is Level.FAILED for finding in report.findings)
+        on_host = run_host_checks(
+            arguments.agent.socket, arguments.config, report.version, with_store_mode=not is_reported
+        )
         on_host += check_host_name(report.host_name, socket.gethostname())
     of_agent = report.findings
     if failure:

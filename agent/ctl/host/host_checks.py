@@ -41,7 +41,9 @@ _ATTEMPT_TIMEOUT = 5.0
 _POLL_INTERVAL = 0.2
 
 
-def run_host_checks(socket: str, config_path: str, running_version: str | None) -> list[Finding]:
+def run_host_checks(
+    socket: str, config_path: str, running_version: str | None, *, with_store_mode: bool
+) -> list[Finding]:
     """Return the findings of all checks. `running_version` is None if no agent answers."""
     config, config_error, findings = _load_unless_hanging(config_path)
     if is_booted():
@@ -63,7 +65,8 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
         if mount := find_missing_mount(config.state.directory) or find_missing_mount(config.files.root):
             findings.append(host_findings.missing_mount(mount))
         else:
-            findings += host_findings.check_configuration(None, _pending_config_changes(config_path), config_path)
+            pending = _pending_config_changes(config_path, with_store_mode=with_store_mode)
+            findings += host_findings.check_configuration(None, pending, config_path)
         key = config.auth.ssh_key
         with suppress(ImportError):  # `doctor` also works where the libraries are broken.
             findings += host_findings.check_ssh_key(ssh_key_problem(key), str(key), config.cite(SSH_KEY))
@@ -165,10 +168,13 @@ def _load_config(path: str) -> tuple[Config | None, Text | None]:
         return None, err.message
 
 
-def _pending_config_changes(path: str) -> list[Text]:
+def _pending_config_changes(path: str, *, with_store_mode: bool) -> list[Text]:
     try:
         config = applied_config.load_config(Path(path))
-        return [*applied_config.describe_differences(config), *storage_directories.find_problems(config)]
+        return [
+            *applied_config.describe_differences(config),
+            *storage_directories.find_problems(config, with_store_mode=with_store_mode),
+        ]
     except (CliError, OSError) as err:
         return [Message.of(err)]
 

@@ -84,9 +84,15 @@ def _has_acl(path: Path) -> bool:
         return False
 
 
-def find_problems(config: Config) -> list[Text]:
+def is_new_store_with_files(root: Path) -> bool:
+    """Return whether the store has files, and no agent has made its trash there yet."""
+    return not os.path.lexists(root / ".trash") and any(files for _, _, files in os.walk(root))
+
+
+def find_problems(config: Config, *, with_store_mode: bool = True) -> list[Text]:
     """Return why the agent cannot use its directories, each with the next command."""
-    return [*_find_state_problems(config), *_find_store_problems(config), *_find_boot_problems(config)]
+    of_store = _find_store_problems(config, with_mode=with_store_mode)
+    return [*_find_state_problems(config), *of_store, *_find_boot_problems(config)]
 
 
 def _find_boot_problems(config: Config) -> list[Text]:
@@ -150,7 +156,7 @@ def _owner_uid(path: Path) -> int | None:
         return None
 
 
-def _find_store_problems(config: Config) -> list[Text]:
+def _find_store_problems(config: Config, *, with_mode: bool = True) -> list[Text]:
     root = config.files.root
     if problem := sandbox_problem(root):
         return [f"{problem}. Change [files] root"]
@@ -169,7 +175,7 @@ def _find_store_problems(config: Config) -> list[Text]:
         return []
     if status.st_gid == 0:
         run = command("chgrp", AGENT_USER, root, root=True).then(command("chmod", "g+rwxs", root))
-        return [Message("the agent may not remove files of {}: {}", root, run)]
+        return [Message("the agent may not remove files of {}: {}", root, run)] if with_mode else []
     if not status.st_mode & stat.S_IWOTH and not _has_name(status.st_gid):
         return [
             Message(
@@ -180,7 +186,8 @@ def _find_store_problems(config: Config) -> list[Text]:
                 command("groupadd", "--gid", str(status.st_gid), "clusterware-store", root=True),
             )
         ]
-    if status.st_mode & stat.S_ISVTX or not (status.st_mode & stat.S_IWGRP and status.st_mode & stat.S_ISGID):
+    is_open = status.st_mode & stat.S_IWGRP and status.st_mode & stat.S_ISGID and not status.st_mode & stat.S_ISVTX
+    if with_mode and not is_open:
         return [
             Message("the agent may not remove files of {}: {}", root, command("chmod", "g+rwxs,-t", root, root=True))
         ]

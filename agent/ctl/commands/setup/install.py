@@ -26,6 +26,7 @@ from agent.ctl.display.output import eprint
 from agent.ctl.display.result import Result
 from agent.ctl.host import pip_checks, pip_files, pip_setup
 from agent.ctl.host.applied_config import load_config
+from agent.ctl.host.storage_directories import is_new_store_with_files
 
 _VOTERS_TIMEOUT = 120.0
 """Seconds that a restart of etcd waits for the other voters."""
@@ -47,15 +48,16 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
     config = _write_config(draft, done)
     written = _write_system_files(draft, config, done)
     _enable_agent(done)
+    is_existing_site = is_new_store_with_files(config.files.root)  # Before the agent makes its trash.
     if not system_files.is_booted():
         remember_site_values(draft.path, config, draft.auto, done)
-        setup = Setup(done, config, draft.kept)
+        setup = Setup(done, config, draft.kept, is_existing_site=is_existing_site)
         return Result(setup, views.prepared, json=_to_json(setup), changed=bool(done))
     _start_agent(arguments.agent, config, written, done)
     doctor = run_doctor(arguments)
     if doctor.value.has_answered:
         remember_site_values(draft.path, config, draft.auto, done)
-    setup = Setup(done, config, draft.kept, doctor.value.findings)
+    setup = Setup(done, config, draft.kept, doctor.value.findings, is_existing_site=is_existing_site)
     # The setup succeeded if the agent answers, even if the head has other problems.
     status = ExitStatus.OK if doctor.value.has_answered else doctor.exit_status
     return Result(setup, views.started, json=_to_json(setup), exit_status=status, changed=bool(done))

@@ -19,6 +19,8 @@ class Setup(NamedTuple):
     kept: Sequence[Setting]
     """The values that are neither the site's nor the defaults. Whoever removes a key may expect its default."""
     findings: Sequence[Finding] = ()
+    is_existing_site: bool = False
+    """The store is new to the agent, and has files."""
 
 
 class Uninstallation(NamedTuple):

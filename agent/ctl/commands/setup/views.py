@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from agent.ctl.commands.config.views import name_setting
 from agent.ctl.commands.setup.results import Setup, Uninstallation
 from agent.ctl.commands.shared.findings import format_findings, summarize
-from agent.ctl.display.blocks import Block, Line
+from agent.ctl.display.blocks import Block, Diagnostic, Line
 from agent.ctl.host.applied_config import format_warnings
 from agent.doctor.finding import Level
+from agent.files.existing_site import GUIDE
 
 
 def started(setup: Setup) -> Iterator[Block]:
@@ -43,3 +44,8 @@ def _format_notes(setup: Setup) -> Iterator[Line]:
     for setting in setup.kept:
         yield f"Kept {name_setting(setting)} = {setting['value']} in {setting['origin']}"
     yield from format_warnings(setup.config)
+    if setup.is_existing_site and setup.done:
+        yield Diagnostic(
+            f"{setup.config.files.root} already has files, and the agent may not know which of them nodes need. "
+            f"Before you remove any, see {GUIDE}."
+        )

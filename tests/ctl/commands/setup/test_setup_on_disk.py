@@ -17,7 +17,9 @@ from agent.config import StateConfig
 from agent.config.saved_uid import UID_FILE
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT, restart_command
 from agent.ctl.host import pip_files
+from agent.ctl.host.storage_directories import is_new_store_with_files
 from agent.doctor.finding import THIS_HEAD, Cause, warning
+from agent.files.disk.trash_directory import TRASH_NAME
 from agent.heads.wire import StopCheck, StopObstacle
 from tests.support.ctl.running import ONE, TWO, doctor_report
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, scripted
@@ -294,3 +296,20 @@ def test_only_a_restart_of_etcd_that_would_end_the_quorum_waits(
     with scripted(tmp_path, answers) as agent:
         assert run_in(tmp_path, "set_up_until_restart()") == f"systemctl restart {unit}"
     assert agent.routes.count(route) == checks
+
+
+def test_only_a_store_with_files_that_no_agent_has_used_is_an_existing_site(tmp_path: Path) -> None:
+    make_directory(tmp_path / "lost+found")
+    assert not is_new_store_with_files(tmp_path)
+    write(tmp_path, Path("/iso/a.iso"))
+    assert is_new_store_with_files(tmp_path)
+    make_directory(tmp_path / TRASH_NAME)
+    assert not is_new_store_with_files(tmp_path)
+
+
+def test_the_mode_of_a_closed_store_can_be_left_to_the_agent_s_finding(tmp_path: Path) -> None:
+    configure(tmp_path)
+    make_directory(tmp_path / "store", 0o755)
+    tmp_path.chmod(0o755)
+    problems = f"storage_directories.find_problems(load(Path('{CONFIG}'), dict()), with_store_mode=mode)"
+    assert run_in(tmp_path, f"sys.exit(['g+rwxs' in str({problems}) for mode in (True, False)])") == "[True, False]"
