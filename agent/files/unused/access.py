@@ -227,7 +227,7 @@ def _find_in_search(search: ReferenceSearch, top: str, unneeded: Set[str], *, ov
 def _find_host_entries(search: ReferenceSearch, top: str, *, overrule: bool) -> _Keepers:
     """Return what this head exports, mounts or links to. A plan can show and overrule only an entry that has files."""
     index = search.graph.index
-    keepers = {}
+    keepers: _Keepers = {}
     for entry in search.of_host.entries:
         targets = index.follow_links(entry.path)
         if overrule and any(index.is_file(path) or any(_iter_files(search, path)) for path in targets):

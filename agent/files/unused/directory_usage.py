@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from functools import cache, partial
 from itertools import chain
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from agent.base.errors import NotFound
@@ -88,7 +88,7 @@ class DirectoryMeter:
             trash=sum(file.size for file in trash),
             unmeasured=await asyncio.to_thread(_list_unmeasured, search, top),
             unasked=list(search.unasked),
-            obstacle=await asyncio.to_thread(_find_obstacle, result, top) or UNSET,
+            obstacle=await asyncio.to_thread(_find_obstacle, result, top),
             caveats=result.caveats or UNSET,
         )
 
@@ -139,11 +139,11 @@ def _group_kept(result: SearchResult, top: str) -> _Groups:
     return groups
 
 
-def _find_obstacle(result: SearchResult, top: str) -> KeptFile | None:
+def _find_obstacle(result: SearchResult, top: str) -> KeptFile | UnsetType:
     for file in result.blocked:
         if file.obstacle and is_within(file.filename, top):
             return KeptFile.of(escape_non_utf8(file.filename), file.obstacle.text)
-    return None
+    return UNSET
 
 
 def _count_freed(unused: Sequence[UnusedFile], top: str, tally: UsageTally) -> tuple[Counter[str], int]:
