@@ -32,8 +32,10 @@ PRAGMAS = (
     "PRAGMA foreign_keys = ON",
     "PRAGMA trusted_schema = OFF",
     "PRAGMA cell_size_check = ON",
+    # The log grows while another program reads. This is just above its size at an automatic checkpoint.
+    f"PRAGMA journal_size_limit = {4 * 2**20}",
 )
-"""Settings of every connection: durable commits, foreign keys, and no trust in the file's content."""
+"""Settings of every connection: durable commits, foreign keys, no trust in the file, and a log that shrinks."""
 
 EXCLUSIVE_PRAGMA = "PRAGMA locking_mode = EXCLUSIVE"
 """Lets one connection work without a shared memory file. A full disk has no room for that file."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
+import sqlite3
 import stat
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -44,6 +46,20 @@ async def test_records_survive_a_close(tmp_path: Path) -> None:
         assert await store.get(Kind.IMAGE, UID) == Record(Kind.IMAGE, UID, revision, {"v": 1}, "n")
         assert await store.commit() == revision
         assert await store.commit(Put(Kind.IMAGE, UID, {})) > revision
+
+
+async def test_the_log_shrinks_after_a_long_read_of_another_program(tmp_path: Path) -> None:
+    log = tmp_path / "agent.db-wal"
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
+        with closing(sqlite3.connect(tmp_path / "agent.db", isolation_level=None)) as reader:
+            reader.execute("BEGIN")
+            reader.execute("SELECT * FROM sqlite_schema").fetchall()
+            for number in range(30):
+                await store.commit(Put(Kind.IMAGE, UID, {"text": f"{number:02}" * 100_000}))
+        assert log.stat().st_size > 5 * 2**20
+        for number in range(2):  # The first makes a checkpoint, and the second restarts the log.
+            await store.commit(Put(Kind.IMAGE, UID, {"number": number}))
+        assert log.stat().st_size <= 4 * 2**20
 
 
 async def test_a_damaged_backup_is_refused(tmp_path: Path) -> None:
