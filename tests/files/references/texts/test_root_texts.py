@@ -188,6 +188,15 @@ async def test_a_single_letter_is_a_drive_only_in_software_and_unless_a_head_has
         assert await keeps_driver(make_root(SOFTWARE | {path: text}))
 
 
+@pytest.mark.parametrize("example", ['"http://box/gadgets/"\n"//server/some/place"', "http://server/kit/gadgets/"])
+async def test_software_has_no_directory_of_software_read_in_full_whatever_the_name_of_the_head(example):
+    texts = SOFTWARE | {"usr/local/lib/site/kit/gadgets/run.py": COPY}
+    assert not await keeps_driver(name_head(make_root(texts | {LIBRARY: example}), "server"))
+    assert await keeps_driver(name_head(make_root(texts | {SCRIPT: example}), "server"))
+    own = SOFTWARE | {"etc/kit/gadgets/run.py": COPY, LIBRARY: example}
+    assert await keeps_driver(name_head(make_root(own), "server"))
+
+
 async def test_the_name_of_a_head_is_no_example():
     texts = SOFTWARE | {LIBRARY: "http://box/node/usr/local/lib/site/run.py", "usr/local/lib/site/run.py": COPY}
     assert await keeps_driver(name_head(make_root(texts), "box"))
