@@ -118,6 +118,12 @@ class SlotAccess(Enum):
     """It may not, and another user owns the directory."""
 
 
+class RemovalSlot(Struct):
+    """The slot of the trash that one removal fills. The store sets `name` when it moves the first file."""
+
+    name: str | None = None
+
+
 class TrashedFile(Struct, frozen=True, gc=False):
     """A file in the trash. `deleted_at` is nanoseconds by the file system's clock."""
 

@@ -4,7 +4,8 @@ One rename moves a file into the trash, and no other record exists. So a removal
 interrupted, each file is either in its place or in the trash. A slot is a directory that holds one file of each path.
 
 The rename sets the file's ctime, which is the time of the removal. A later chmod or chown changes the ctime too. Then
-the mtime of the file's directory in the trash is earlier, and counts instead.
+the mtime of the file's directory in the trash is earlier, and counts instead. A further file would change that
+mtime, so each removal starts in an empty slot.
 """
 
 from __future__ import annotations
@@ -13,10 +14,8 @@ import errno
 import os
 import re
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import cached_property
 from operator import attrgetter
 
 from msgspec.structs import replace
@@ -27,7 +26,7 @@ from agent.files.batches import sort_in_batches
 from agent.files.disk.renames import move_in_one_step, move_own_file
 from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, is_below_root
 from agent.files.disk.syscalls import shared_bytes
-from agent.files.file_entries import SlotAccess, TrashedFile
+from agent.files.file_entries import RemovalSlot, SlotAccess, TrashedFile
 from agent.files.paths import quoted_path
 
 TRASH_NAME = ".trash"
@@ -39,8 +38,6 @@ RESERVE_SIZE = 2**20
 DISK_FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT)
 """The errors of a full disk and of a full quota."""
 
-_SLOT_FILL_TIME = 86400 * 10**9
-"""Nanoseconds for which a slot gets new files. After that, its mtime shows when its files were removed."""
 _RESERVE_NAME = "reserve"
 _NAME_MAX = 255
 """The maximum length of a name in bytes (limits.h)."""
@@ -106,21 +103,16 @@ def _open_trash(store: StoreRoot) -> int:
 
 
 class TrashDirectory(OpenDirectory):
-    """The trash of an open store. Methods raise OSError."""
+    """The trash of an open store. `slot` continues an earlier batch of a removal. Methods raise OSError."""
 
-    def __init__(self, store: StoreRoot, *, make: bool = True) -> None:
+    def __init__(self, store: StoreRoot, *, make: bool = True, slot: RemovalSlot | None = None) -> None:
         if make:
             with suppress(FileExistsError):
                 os.mkdir(TRASH_NAME, 0o700, dir_fd=store.fd)
         super().__init__(_open_trash(store))
         self._store = store
+        self._own_slot = slot or RemovalSlot()
         self._slots = sorted((name for name in os.listdir(self.fd) if name.isascii() and name.isdigit()), key=int)
-
-    @cached_property
-    def _filling_slots(self) -> list[str]:
-        """The slots that get new files: those that are empty or changed in the last day."""
-        now = time.time_ns()
-        return [slot for slot in self._slots if now - self._slot_mtime(slot) < _SLOT_FILL_TIME or self._is_empty(slot)]
 
     def prepare(self) -> None:
         """Create spare slots and the reserve, as far as there is room. Raises OSError if there is no slot at all."""
@@ -236,10 +228,11 @@ class TrashDirectory(OpenDirectory):
             os.close(fd)
 
     def _move_to_slot(self, source: OpenDirectory, path: str, filename: str) -> str:
-        """Move a file into the first slot that has no file of this name. Returns the slot."""
+        """Move a file into the first usable slot that has no file of this name. Returns the slot."""
         for slot in self._usable_slots():
             with suppress(FileExistsError):
                 self._move(move_in_one_step, source, path, self, path_in_trash(slot, filename))
+                self._own_slot.name = slot
                 return slot
         raise FileExistsError(errno.EEXIST, "every slot of the trash has a file of this name")
 
@@ -268,16 +261,18 @@ class TrashDirectory(OpenDirectory):
         return True
 
     def _usable_slots(self) -> Iterator[str]:
-        """Yield the slots that get new files, then a new slot. On a full disk, yield all slots."""
-        yield from self._filling_slots
+        """Yield the slot of this removal, the empty slots, and a new one. Without room for that, yield all slots."""
+        if self._own_slot.name is not None and self._own_slot.name in self._slots:
+            yield self._own_slot.name
+        yield from filter(self._is_empty, self._slots)
         try:
             slot = self._make_slot()
         except OSError as err:
             if err.errno not in DISK_FULL_ERRORS:
                 raise
-            yield from self._slots
+            # The files of the youngest slot can lose the least of their age.
+            yield from sorted(self._slots, key=self._slot_mtime, reverse=True)
         else:
-            self._filling_slots.append(slot)
             yield slot
 
     def _slot_mtime(self, slot: str) -> int:

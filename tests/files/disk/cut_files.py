@@ -8,7 +8,7 @@ from typing import Any
 from typing_extensions import override
 
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.file_entries import FileStat, Obstacle, TrashedFile
+from agent.files.file_entries import FileStat, Obstacle, RemovalSlot, TrashedFile
 
 
 class Cut(BaseException):
@@ -28,8 +28,8 @@ class CutStore(LocalFileStore):
             self.steps -= 1
 
     @override
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
-        return [await self._stepped(super(CutStore, self).move_to_trash([facts])) for facts in files]
+    async def move_to_trash(self, files: Sequence[FileStat], slot: RemovalSlot | None = None) -> list[Obstacle | None]:
+        return [await self._stepped(super(CutStore, self).move_to_trash([facts], slot)) for facts in files]
 
     @override
     async def restore(self, files: Sequence[TrashedFile]) -> list[Obstacle | None]:

@@ -12,7 +12,7 @@ from typing_extensions import override
 from agent.base.api.progress import Progress
 from agent.base.errors import Conflict, Unavailable
 from agent.files.batches import BATCH_SIZE
-from agent.files.file_entries import FileInspection, FileStat, Obstacle
+from agent.files.file_entries import FileInspection, FileStat, Obstacle, RemovalSlot
 from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FailLater, FilesSetup, SetReferences
@@ -198,9 +198,9 @@ class RecordingStore(MemoryFiles):
         return await super().inspect_files(files)
 
     @override
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
+    async def move_to_trash(self, files: Sequence[FileStat], slot: RemovalSlot | None = None) -> list[Obstacle | None]:
         self.record()
-        return await super().move_to_trash(files)
+        return await super().move_to_trash(files, slot)
 
 
 async def test_the_progress_counts_files_by_batch() -> None:

@@ -33,9 +33,9 @@ class InterleavedFiles(MemoryFiles):
             await action()
         return result
 
-    async def move_to_trash(self, files):
+    async def move_to_trash(self, files, slot=None):
         self.moved += [file.filename for file in files]
-        return await super().move_to_trash(files)
+        return await super().move_to_trash(files, slot)
 
     async def purge(self, files):
         result = await super().purge(files)
