@@ -22,6 +22,7 @@ from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches, split_into_rounds
 from agent.files.existing_site import advise_protection
 from agent.files.failures import FailedRemoval, FileFailures
+from agent.files.file_entries import RemovalSlot
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
@@ -73,6 +74,7 @@ class RemovalResult:
     refusal: str | None = None
     """With `dry_run`: why the removal would be refused without `force`."""
     above_watermark: bool = False
+    slot: RemovalSlot = field(default_factory=RemovalSlot)
 
     @property
     def meta(self) -> RemovalMeta:
@@ -209,7 +211,7 @@ class FileService:
         try:
             for batch in batches(file for file in files if file.stat.filename not in referenced):
                 await lock.renew()  # The search, or the moves so far, may have outlasted the lock.
-                results = await self._store.move_to_trash([file.stat for file in batch])
+                results = await self._store.move_to_trash([file.stat for file in batch], removal.slot)
                 for file, problem in zip(batch, results, strict=True):
                     if problem is None:
                         moved.append(file)
