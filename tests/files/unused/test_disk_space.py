@@ -22,7 +22,7 @@ class Store(MemoryFiles):
         return [replace(file, on_other_filesystem=file.filename == "mounted") for file in files]
 
     @override
-    async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
+    async def find_overlays(self, bases: Sequence[str], *, is_listing: bool = False) -> dict[str, str]:
         return {"base": "overlay"}
 
 
