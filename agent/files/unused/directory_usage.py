@@ -55,7 +55,9 @@ class DirectoryMeter:
         return await self._references.guard.run(partial(self._add_up, top, result, image_files))
 
     async def _search(self, top: str) -> SearchResult:
-        return await self._finder.find(ask=True, is_wanted=partial(is_within, directory=top) if top else None)
+        return await self._finder.find(
+            ask=True, is_wanted=partial(is_within, directory=top) if top else None, is_listing=True
+        )
 
     async def _add_up(self, top: str, result: SearchResult, image_files: Collection[str]) -> DirectoryUsage:
         search = result.references

@@ -100,7 +100,8 @@ class DiskSpace:
             movable = {file.filename: file for file in batch if not file.obstacle}
             files |= movable
             contents.update(zip(movable, await self._store.describe_files(list(movable)), strict=True))
-        for base in await self._store.find_overlays([name for name in files if contents[name].kind in BACKING_KINDS]):
+        bases = [name for name in files if contents[name].kind in BACKING_KINDS]
+        for base in await self._store.find_overlays(bases, is_listing=True):
             del files[base]
         trash = await self._store.list_trash() if any(file.link_count > 1 for file in files.values()) else []
         shared = {name: sum(length for _, length in contents[name].shared_extents) for name in files}

@@ -155,7 +155,7 @@ class FileService:
 
     async def find_unused(self, *, ask: bool = False) -> SearchResult:
         """Find the files that a removal would remove now. With `ask`, the other heads tell their texts afresh."""
-        return await self.finder.find(ask=ask)
+        return await self.finder.find(ask=ask, is_listing=True)
 
     async def remove(
         self,
@@ -281,13 +281,13 @@ class FileService:
 
     async def _scan(self) -> None:
         try:
-            search = await self.finder.find()
+            search = await self.find_unused()
             await self.missing.refresh(cached=True)  # The search has just asked the platform.
         finally:
             self.first_scan.set()
         if await self._references.ask_other_heads():  # Not before: the doctor waits for the first scan.
             del search  # Two results of a large store would exceed the budget.
-            search = await self.finder.find()
+            search = await self.find_unused()
         for callback in self._scan_callbacks:
             with suppress(Unavailable):  # The scan itself has succeeded.
                 await callback(search)
