@@ -38,7 +38,7 @@ STORE = "file store"
 _MAX_SHOWN = 3
 _EMPTY_TRASH, _LIST_MISSING, _LIST_UNUSED = ctl("files", "empty-trash"), ctl("files", "missing"), ctl("files", "unused")
 _STORE_DISK_TODO = Message("see what takes the space, and how to free it: `{}`", ctl("files", "usage"))
-# The last scan, and the platform's last answer, can be ten minutes old.
+# The last scan can be thirty minutes old, and the platform's last answer ten.
 _RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")
 RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
 

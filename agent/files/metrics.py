@@ -25,7 +25,7 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
         files["trash"], sizes["trash"] = trash.content.files, trash.content.bytes
     yield gauge(
         "files",
-        "Files by state. `kept`: unreferenced, but too new or in use. The agent counts them every ten minutes.",
+        "Files by state. `kept`: unreferenced, but too new or in use. The agent counts them every 10 to 30 minutes.",
         files,
         "state",
     )

@@ -181,6 +181,11 @@ class PlatformObjects(ObjectSource):
         self._error: Unavailable | None = None
         self._readings = self._failed_reading = 0
         """The numbers of the last reading that has started, and of the last one that has failed."""
+        self._new_name_callbacks: list[Callable[[], object]] = []
+
+    def on_new_name(self, callback: Callable[[], object]) -> None:
+        """Call `callback` when an answer has a name that the last one lacked."""
+        self._new_name_callbacks.append(callback)
 
     @property
     def error(self) -> Unavailable | None:
@@ -250,6 +255,9 @@ class PlatformObjects(ObjectSource):
         min_age = effective_min_age(files.min_age, has_reliable_leases=self._has_reliable_leases())
         after = update_state(before, answer, files.platform_url, self._clock.monotonic(), min_age)
         await self._save_state(after)
+        if not after.names <= before.names:
+            for callback in self._new_name_callbacks:
+                callback()
         if kinds := unconfirmed_empty_kinds(answer, after, files.platform_url):
             raise Unavailable(_empty_kinds_message(kinds, answer.empty_kinds))
         return objects, answer.names

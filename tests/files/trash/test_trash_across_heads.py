@@ -165,6 +165,17 @@ async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way
     assert any(one.store.rglob("root.img"))
 
 
+async def test_a_new_text_on_another_head_ends_the_rest_of_the_trash(heads) -> None:
+    one, two = heads
+    one.set("files", min_age=DAY)
+    with one.files.trash.pace.searching():
+        one.clock.move(20)
+    assert one.files.trash.pace.is_resting
+    (two.store / "node.ks").write_text(f"liveimg --url={URL}/root.img\n")
+    await one.unused()
+    assert not one.files.trash.pace.is_resting
+
+
 async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(heads) -> None:
     one, two = heads
     loop = asyncio.create_task(one.files.run_trash())

@@ -11,7 +11,7 @@ from uuid import UUID
 import pytest
 
 from agent.files.platform.objects import PlatformObject
-from agent.files.unused.file_service import SCAN_INTERVAL
+from agent.files.search_pace import SCAN_INTERVAL
 from agent.images.references.urls import ImagesByKey, UrlsInFiles
 from agent.images.usage.service import UsageService
 from agent.images.usage.store_usage import StoreUsageMeter
