@@ -28,6 +28,7 @@ from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8
 from agent.files.references.service import References
+from agent.files.search_pace import SCAN_INTERVAL, SearchPace
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
 from agent.files.unused.access import AccessAdviser
 from agent.files.unused.directories import is_named
@@ -50,8 +51,6 @@ from agent.records.record import OBJECT_KINDS, Kind
 log = structlog.get_logger()
 
 SCAN_JOB = "files"
-SCAN_INTERVAL = 600.0
-"""Seconds between two scans. No signal says that a file is old enough or that a disk is full."""
 MAX_RETRY_DELAY = 60.0
 """Seconds between two attempts while the store or the platform fails."""
 MAX_TRASH_REST = 5.0
@@ -120,7 +119,8 @@ class FileService:
             "trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY, max_rest=MAX_TRASH_REST
         )
         self._scan_wakeup, self._trash_wakeup = asyncio.Event(), asyncio.Event()
-        references.on_answer(self._trash_wakeup.set)  # A text on another head may name a file in the trash.
+        self._scan_pace = SearchPace(live, clock)
+        references.on_answer(self._recheck_trash)  # A text on another head may name a file in the trash.
         self.first_scan = asyncio.Event()
         """Set when the first periodic scan has ended, with or without success."""
         self._removals = Exclusion()
@@ -272,16 +272,22 @@ class FileService:
         self._scan_callbacks.append(callback)
 
     async def run_scans(self) -> None:
-        """Scan the store every ten minutes, for the doctor and the metrics. Never returns."""
-        await self._loops.run_periodically(self._scan_loop, self._scan, wake=self._scan_wakeup)
+        """Scan the store every ten to thirty minutes, for the doctor and the metrics. Never returns."""
+        await self._loops.run_periodically(self._scan_loop, self.scan, wake=self._scan_wakeup)
 
     async def run_trash(self) -> None:
         """Maintain the trash every ten minutes, and when objects change. Never returns."""
-        await self._loops.run_periodically(self._trash_loop, self._maintain_trash, wake=self._trash_wakeup)
+        await self._loops.run_periodically(self._trash_loop, self.maintain_trash, wake=self._trash_wakeup)
 
-    async def _scan(self) -> None:
+    async def scan(self) -> None:
+        """Do one run of `run_scans`. While the search rests, only poll the platform and the other heads."""
+        if self._scan_pace.is_resting and self.totals.failure is None and self._scan_loop.failure is None:
+            await self.missing.refresh()
+            if not await self._references.ask_other_heads():
+                return
         try:
-            search = await self.find_unused()
+            with self._scan_pace.searching():
+                search = await self.find_unused()
             await self.missing.refresh(cached=True)  # The search has just asked the platform.
         finally:
             self.first_scan.set()
@@ -299,10 +305,15 @@ class FileService:
                 todo="put the file store on XFS, ext4 or btrfs",
             )
 
-    async def _maintain_trash(self) -> None:
+    async def maintain_trash(self) -> None:
+        """Do one run of `run_trash`."""
         await self._store.prepare_removal()
         await self.trash.measure()
         await self.trash.maintain()
+
+    def _recheck_trash(self) -> None:
+        self.trash.pace.end_rest()
+        self._trash_wakeup.set()
 
     async def _search(
         self, filenames: Collection[str] | None, modified: Mapping[str, str], *, overrule: bool, recursive: bool
@@ -346,7 +357,7 @@ class FileService:
         except (Unavailable, Conflict) as err:
             raise type(err)(err.message, code=err.code, data=removal.removed) from err
         finally:
-            self._trash_wakeup.set()  # After a failure, files may have to go back to their places.
+            self._recheck_trash()  # After a failure, files may have to go back to their places.
             if len(removal.removed) < len(search.unused):
                 moved = select_unused(search.unused, {file.filename for file in removal.removed})
                 removal.removed[:] = [file.stored_file for file in moved]
