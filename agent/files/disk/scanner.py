@@ -13,8 +13,10 @@ import re
 from collections.abc import Mapping, Set
 from contextlib import suppress
 
+from agent.base.disks.disks import Disk
 from agent.base.text.advice import command
 from agent.files.batches import batches
+from agent.files.disk.own_directories import OwnDirectories
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, is_io_error
 from agent.files.file_entries import Obstacle
@@ -30,10 +32,16 @@ class StoreScanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
     def __init__(
-        self, referenced_names: Set[str], select: SelectFiles = select_all, on_error: OnIOError = ignore_io_error
+        self,
+        referenced_names: Set[str],
+        select: SelectFiles = select_all,
+        on_error: OnIOError = ignore_io_error,
+        own: OwnDirectories | None = None,
     ) -> None:
         self._select = select
         self._on_error = on_error
+        self._own = own
+        self._own_found: dict[str, Disk] = {}
         self._names = referenced_names
         self._unreferenced: list[str] = []
         self._referenced: list[str] = []
@@ -43,13 +51,18 @@ class StoreScanner:
         self.cancelled = False
 
     def run(self, store: StoreRoot) -> ScanResult:
-        """Scan the whole store. Raises OSError if its root cannot be read."""
+        """Scan the whole store. Raises OSError if its root cannot be read, and as `check_root` does."""
+        if self._own:
+            self._own.check_root(store)
+            self._own_found = self._own.locate(store)
         # The result has the strings of the names, and no copies of them.
         shared = {name: name for name in self._names}
         directories = self._scan_directory(store, "", shared)
         denied: list[str] = []
         while directories and not self.cancelled:
             directory = directories.pop()
+            if directory in self._own_found:
+                continue
             try:
                 directories += self._scan_directory(store, directory, shared)
             except OSError as err:
@@ -59,12 +72,14 @@ class StoreScanner:
                     denied.append(directory)
                 if err.errno not in REMOVED_ERRORS:
                     self._skipped.append(KeptFile.of(directory, _find_obstacle(store, directory, err).text))
+        own = {path: f"belongs to the agent's {disk.name}" for path, disk in self._own_found.items()}
+        self._skipped += [KeptFile(path, reason) for path, reason in own.items()]
         if self._skipped:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
         count = len(self._referenced) + len(self._unreferenced)
         return ScanResult(
-            self._unreferenced, count, self._skipped, self._referenced, self.symlinks, denied, store.mounts
+            self._unreferenced, count, self._skipped, self._referenced, self.symlinks, denied, store.mounts, own
         )
 
     def _scan_directory(self, store: StoreRoot, directory: str, shared: Mapping[str, str]) -> list[str]:
@@ -102,7 +117,10 @@ class StoreScanner:
                 unreferenced += self._select(directory, files)
         # Most directories of a large store have only referenced files, and need no further system call.
         if unreferenced or subdirectories:
-            os.stat(f"{path}.")  # Raises EACCES without the right to enter it, and ENOENT if it has vanished.
+            status = os.stat(f"{path}.")  # Raises EACCES without the right to enter it, and ENOENT if it has vanished.
+            if directory and self._own and (disk := self._own.identify(status)):
+                self._own_found[directory] = disk
+                return []
             self._unreferenced += unreferenced
         self._referenced += referenced
         return subdirectories
