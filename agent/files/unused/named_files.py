@@ -11,7 +11,7 @@ from itertools import chain, islice
 from msgspec import UNSET, structs
 
 from agent.base.text.advice import Message, Text, ctl, operands
-from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark
 from agent.files.references.match.store_index import iter_parents
 from agent.files.references.search import ReferenceSearch
@@ -166,6 +166,9 @@ def _explain_refusal(references: ReferenceSearch, name: str) -> Text | None:
         return Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
     if name in (".", "./"):
         return Message("is the whole store. To list all its unused files: {}", ctl("files", "unused"))
+    for directory, reason in references.scan.own.items():
+        if is_within(path, directory):
+            return reason
     if index.targets_of(path) and index.is_directory(path):
         usage = ctl("files", "usage", *operands(name))
         return Message("is a symbolic link, which a removal does not follow. To see its directory: {}", usage)
