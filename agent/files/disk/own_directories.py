@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 from agent.base.disks.disks import Disk, Disks
 from agent.base.disks.mounts import parse_mountinfo
@@ -14,16 +16,24 @@ from agent.base.errors import Unavailable
 from agent.base.text.advice import Message
 from agent.files.disk.store_root import StoreRoot
 from agent.files.paths import is_within
-from agent.files.references.roots.host_paths import StoreLocator
 
 _REFRESH_TIMEOUT = 1.0
 """Seconds that a scan waits for the disk of a directory whose inode is known from an earlier scan."""
 
 
+class Locator(Protocol):
+    """Resolves the paths of this head. It is made from the paths of the store and the mount table."""
+
+    def locate(self, path: str) -> str | None:
+        """Return a path relative to the store, or None if it leads elsewhere."""
+        ...
+
+
 class OwnDirectories:
     """The state directory, the backups and the boot directory. No scan lists their files, so none is ever unused."""
 
-    def __init__(self, disks: Disks) -> None:
+    def __init__(self, disks: Disks, make_locator: Callable[[Sequence[str], bytes], Locator]) -> None:
+        self._make_locator = make_locator
         self._disks = disks
         self._paths = {disk: disk.directory for disk in (disks.state, disks.backup, disks.boot) if disk.directory}
         self._statuses: dict[Disk, os.stat_result | None] = {}
@@ -65,7 +75,7 @@ class OwnDirectories:
         """
         mountinfo = Path("/proc/self/mountinfo").read_bytes()
         points = [fields[4] for fields in parse_mountinfo(mountinfo) if not is_within(fields[4], store.path)]
-        locator = StoreLocator([store.path], mountinfo)
+        locator = self._make_locator([store.path], mountinfo)
         found: dict[str, Disk] = {}
         for disk, path in self._paths.items():
             parts = (point for point in points if is_within(point, str(path)))

@@ -10,6 +10,7 @@ from agent.base.disks.disks import Disks
 from agent.base.errors import Unavailable
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.own_directories import OwnDirectories
+from agent.files.references.roots.host_paths import StoreLocator
 from tests.files.disk.test_permissions import as_agent, root
 from tests.files.unused.test_unwritable_directories import list_grants, put, raise_cap_lease
 from tests.support.agents.image_site import image_site
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.root
 
 def open_store(home, root):
     disks = Disks(home / "state", root, home / "boot")
-    return closing(TrustingFileStore(disks, root, OwnDirectories(disks)))
+    return closing(TrustingFileStore(disks, root, OwnDirectories(disks, StoreLocator)))
 
 
 def bound(home, place, source):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 from typing_extensions import override
@@ -22,7 +22,7 @@ class Store(MemoryFiles):
         return [replace(file, on_other_filesystem=file.filename == "mounted") for file in files]
 
     @override
-    async def find_overlays(self, bases: Sequence[str], *, is_listing: bool = False) -> dict[str, str]:
+    async def find_overlays(self, bases: Sequence[str], skip: Callable[[str], bool] | None = None) -> dict[str, str]:
         return {"base": "overlay"}
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from agent.files.references.match.packages import is_package
 from agent.files.references.match.store_index import StoreIndex, join, name_of, parent_of
 
 MAX_SITE_SOURCES = 100
@@ -70,6 +71,11 @@ def is_never_run(path: str) -> bool:
 def is_inert(path: str) -> bool:
     """Return whether a file of recognized software is a manual, a source for a compiler, or compiled."""
     return _extension_of(path) in _INERT or "/share/man/" in path
+
+
+def is_package_or_code(path: str) -> bool:
+    """Return whether a file is named like a package, a source or a compiled file, and so is hardly a disk image."""
+    return is_package(path) or is_source(path) or is_inert(path)
 
 
 def has_toolchain(index: StoreIndex, prefix: str) -> bool:
