@@ -11,6 +11,7 @@ from agent.files.batches import batches
 from agent.files.file_entries import Extent, FileContent, FileStat, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
+from agent.files.references.match.software import is_package_or_code
 from agent.files.references.service import References
 
 _MIN_SHARING_SIZE = 2**20
@@ -101,7 +102,7 @@ class DiskSpace:
             files |= movable
             contents.update(zip(movable, await self._store.describe_files(list(movable)), strict=True))
         bases = [name for name in files if contents[name].kind in BACKING_KINDS]
-        for base in await self._store.find_overlays(bases, is_listing=True):
+        for base in await self._store.find_overlays(bases, skip=is_package_or_code):
             del files[base]
         trash = await self._store.list_trash() if any(file.link_count > 1 for file in files.values()) else []
         shared = {name: sum(length for _, length in contents[name].shared_extents) for name in files}
