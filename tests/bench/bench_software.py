@@ -1,6 +1,9 @@
 """The cost of a store of root file systems with real software: its searches, and an idle agent.
 
 Times are CPU seconds of a real agent. The store is built in $TMPDIR, where each root takes 0.7 GiB.
+
+The trash has a file, and `[files] keep` has a pattern. The agent's pace depends on `min_age`, and a ctime cannot be
+set, so the idle time begins only when the files are that old.
 """
 
 from __future__ import annotations
@@ -8,6 +11,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import re
+import signal
 import statistics
 import sys
 import tempfile
@@ -15,15 +19,16 @@ from pathlib import Path
 
 import aiohttp
 
-from agent.files.unused.file_service import SCAN_INTERVAL
+from agent.files.search_pace import search_interval
 from tests.bench.bench_search import ROUNDS, TIMEOUT, load_site, peak_memory, time_request, time_search
 from tests.bench.processor_time import processor_time
-from tests.bench.search.site import Site
+from tests.bench.search.site import BINARY, Site
 from tests.bench.search.stores import add_common_files, add_software_roots
 from tests.bench.sizes import IS_TINY
 from tests.support.agents.daemon import PROGRAM, ROOT, Daemon, configure, started
 
 HOUR = 3600
+TRASHED = ".trash/0001/obsolete-x7.iso"
 
 
 async def count_searches(http: aiohttp.ClientSession) -> float:
@@ -38,7 +43,7 @@ async def get_usage(http: aiohttp.ClientSession) -> None:
         assert response.ok, await response.text()
 
 
-async def measure(site: Site, agent: Daemon, idle_time: float) -> None:
+async def measure(site: Site, agent: Daemon, idle_time: float, min_age: int) -> None:
     """Print the figures of a site."""
     connector = aiohttp.UnixConnector(str(agent.unix))
     async with aiohttp.ClientSession("http://head", connector=connector, timeout=TIMEOUT) as http:
@@ -50,12 +55,17 @@ async def measure(site: Site, agent: Daemon, idle_time: float) -> None:
             f"{len(site.needed | site.unused)} files: first {first.seconds:.1f} s, later {later:.1f} s, "
             f"with the disk usage {usage.seconds:.1f} s, peak {peak_memory(agent):.0f} MiB"
         )
+        (agent.store / TRASHED).write_bytes(BINARY)
+        agent.config.write_text(agent.config.read_text().replace("min_age = 1s", f"min_age = {min_age}s"))
+        agent.signal(signal.SIGHUP)
+        await asyncio.sleep(min_age)
         searches = await count_searches(http)
         start = processor_time(agent.process.pid)
         await asyncio.sleep(idle_time)
         share = (processor_time(agent.process.pid) - start) / idle_time
         searches = await count_searches(http) - searches
-    assert searches >= idle_time // SCAN_INTERVAL, "the idle time has missed a periodic search"
+    assert (agent.store / TRASHED).exists(), "the trash was empty for a part of the idle time"
+    assert searches >= idle_time // search_interval(HOUR, min_age), "the idle time has missed a periodic search"
     print(f"idle for {idle_time:g} s, {searches:g} searches: {share * HOUR:.0f} s per hour, {share:.1%} of a core")
 
 
@@ -63,23 +73,26 @@ def main() -> int:
     """Build the store, and measure a new agent on it."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--roots", type=float, default=0.25 if IS_TINY else 10, help="below 1, a part of one")
-    parser.add_argument("--idle", type=float, default=0.1 if IS_TINY else SCAN_INTERVAL, help="seconds")
+    parser.add_argument("--idle", type=float, default=0.1 if IS_TINY else HOUR, help="seconds")
+    parser.add_argument("--min-age", type=int, default=1 if IS_TINY else HOUR, help="seconds, for the idle time")
     parser.add_argument("--root", type=Path, default=ROOT / "build/debian-13", help="a real root file system")
     parser.add_argument("--software", type=Path, default=ROOT / "build/software", help="it becomes /opt of each root")
     parser.add_argument("--tree", type=Path, default=ROOT, help="the source tree of the agent")
     options = parser.parse_args()
-    if min(options.roots, options.idle) <= 0:
-        parser.error("--roots and --idle must be above 0")
+    if min(options.roots, options.idle, options.min_age) <= 0:
+        parser.error("--roots, --idle and --min-age must be above 0")
     if not options.software.is_dir():
         parser.error(f"there is no directory {options.software}. `make bench` fetches the software")
     with tempfile.TemporaryDirectory() as directory:
         site = Site(Path(directory, "files"), options.root)
         add_common_files(site)
         add_software_roots(site, options.roots, options.software)
-        config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\n")
+        site.write("tftpboot/pxelinux.0")
+        site.write("images/rescue.golden")
+        config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\nkeep = tftpboot, *.golden\n")
         with started(config, program=("-P", *PROGRAM), PYTHONPATH=str(options.tree.resolve())) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
-            asyncio.run(measure(site, agent, options.idle))
+            asyncio.run(measure(site, agent, options.idle, options.min_age))
     return 0
 
 

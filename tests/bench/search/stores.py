@@ -127,8 +127,9 @@ def add_software_roots(site: Site, scale: float, software: Path) -> None:
         _copy_tree(site, software, f"chroots/role{number}/opt", scale)
         driver = site.write(f"media/driver{number}.run")
         site.write(f"chroots/role{number}/usr/local/sbin/firstboot", f"wget {URL}/{driver}\n")
-    for name in ("archive/2019.tar", "backup/head.tar", "chroots/retired/rootfs.img", "media/old.iso", "stray.qcow2"):
+    for name in ("archive/2019.tar", "backup/head.tar", "chroots/retired/rootfs.img", "media/old.iso"):
         site.write(name, is_unused=True)
+    site.write("stray.qcow2", b"QFI\xfb\0\0\0\3".ljust(512, b"\0"), is_unused=True)  # A search looks for its overlays.
 
 
 def _copy_real_root(site: Site, top: str, scale: float) -> None:
