@@ -72,7 +72,9 @@ def test_nothing_is_lost_that_the_nodes_boot(fresh):
     def follow(words):
         return obey(head, page.command(words).text, set())
 
-    assert "existing-site.md" in follow("setup --store")
+    setup = " ".join(follow("setup --store").split())
+    assert page.text.splitlines()[0].removeprefix("# ") in setup
+    assert setup.count("chgrp") == 1
     wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == 4, "files.min_age to pass")
     assert "/srv/tftp/initramfs.img" in follow("files unused")
     obey(head, "cw-headctl files usage", set())
