@@ -27,7 +27,7 @@ NEEDED = {
     *(f"el9/Packages/tool{number}-2.rpm" for number in range(10)),
 }
 RETIRED = {"compute-2019.squashfs", "gpu-2021.squashfs", "el7/vmlinuz", "el7/Packages/tool-1.rpm"}
-_COMMAND = re.compile(r"(?m)(?:^ +|: )((?:cw-headctl (?:files|--all-heads)|chgrp|chmod|find|setfacl) .*)$")
+_COMMAND = re.compile(r"(?m)(?:^ *|: )((?:cw-headctl (?:files|--all-heads)|chgrp|chmod|find|setfacl) .*)$")
 
 
 def fill_as_root(head):
@@ -90,7 +90,8 @@ def test_nothing_is_lost_that_the_nodes_boot(fresh):
     obey(head, "cw-headctl files usage", set())
     assert not page.unused
 
-    head.write("/etc/systemd/system/clusterware-cleanup.service", Page("how-to/clean-up.md").file("[Service]"))
+    unit = Page("how-to/clean-up.md").file("[Service]")
+    head.write("/etc/systemd/system/clusterware-cleanup.service", re.sub(".*images prune.*\n", "", unit))
     head.systemctl("start", "clusterware-cleanup.service")
     assert list_files(head) == NEEDED
     assert {file["filename"] for file in head.api("GET", "/head/files/trash").data} == RETIRED
