@@ -16,6 +16,7 @@ import subprocess, pytest
 
 def test_needs_nothing(): pass
 
+@pytest.mark.release
 def test_is_slow(): pass
 
 @pytest.mark.programs("sh", "absent-one")
