@@ -49,7 +49,7 @@ REMOVED_ETCD_PANICS = (  # etcd-io/etcd#21966: any head may ask the member for i
     "|^head3: .*Service failed.*failed to find local ID"
 )
 NOT_RHEL = "these heads have Debian"
-ALTERNATIVES = {"how-to/ansible.md"}
+ALTERNATIVES = {"how-to/ansible.md", "how-to/existing-site.md"}
 """The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
 
 

@@ -81,6 +81,12 @@ async def test_a_link_keeps_its_target_unless_that_is_the_store(head):
     assert (use["name"], use["guess"]) == (f"{head.tftp}/kernel", True)
 
 
+async def test_even_a_whole_path_is_only_a_guess(head):
+    put(head.tftp, "deploy.sh", f"cp {head.store}/gpu.img /mnt\n")
+    (use,) = await head.data("GET", "/head/files/references?filename=gpu.img")
+    assert use["guess"]
+
+
 async def test_the_key_replaces_the_default_and_may_name_a_file(head):
     put(head.tftp, "default", GPU)
     put(head.store, "node.ks", "liveimg --url=http://head/el9/vmlinuz\n")
