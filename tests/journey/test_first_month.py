@@ -50,7 +50,7 @@ REMOVED_ETCD_PANICS = (  # etcd-io/etcd#21966: any head may ask the member for i
 )
 NOT_RHEL = "these heads have Debian"
 ALTERNATIVES = {"how-to/ansible.md", "how-to/existing-site.md"}
-"""The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
+"""The pages that do what another one does. test_ansible.py and test_existing_site.py run these."""
 
 
 def test_the_first_month(tmp_path):
