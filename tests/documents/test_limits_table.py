@@ -18,7 +18,7 @@ from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import budget, links, walk
 from agent.files.references.match import scope
-from agent.files.references.match.root_texts import MAX_SINGLED_OUT
+from agent.files.references.match.rootfs_texts import MAX_SINGLED_OUT
 from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES, MAX_UNSEARCHED_FILES
 from agent.files.references.texts import reader as text_reader

@@ -7,8 +7,15 @@ from collections.abc import Iterable
 from agent.files.references.budget import checkpoint
 from agent.files.references.graph import Graph
 from agent.files.references.match.edge import Match, Reach, Strength
+from agent.files.references.match.layout import Layout, Zone, is_small_tree
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.scope import Scope, Zone, is_boot_file, is_small_tree
+from agent.files.references.match.read_rules import (
+    is_boot_file,
+    is_software_link,
+    may_read,
+    may_read_locations,
+    select_in_software,
+)
 from agent.files.references.match.store_index import iter_parents, join, parent_of
 from agent.files.references.words.checksums import is_checksum_list
 from agent.files.unused_rules import is_rsync_leftover
@@ -20,12 +27,12 @@ _TREEINFO = ".treeinfo"
 class Frontier:
     """It records in the graph what each directory leads to."""
 
-    def __init__(self, graph: Graph, scope: Scope) -> None:
+    def __init__(self, graph: Graph, layout: Layout) -> None:
         self.named: dict[str, Reach] = {}
         """The directories that edges name."""
         self._graph = graph
         self._index = graph.index
-        self._scope = scope
+        self._layout = layout
         self._followed = set[Match]()
         self._entered = set[tuple[str, Reach, bool]]()
         self._in_small_trees = set[str]()
@@ -57,12 +64,12 @@ class Frontier:
             path, edge = pending.pop()
             checkpoint(path)
             self._parents_of_named.add(parent_of(path))
-            if self._scope.has_roots:
+            if self._layout.has_rootfs:
                 self._kept.add(path)
             if path not in self._index.subdirectories:
                 if self._index.targets_of(path):
                     continue
-                if self._scope.may_read(path, edge):
+                if may_read(self._layout, path, edge):
                     texts.add(path)
                 else:
                     refused.add(path)
@@ -70,10 +77,10 @@ class Frontier:
                 self._entered.add((path, edge.reach, edge.is_explicit))
                 texts |= self._enter(path, edge)
                 pending += self._list_link_targets(path, edge)
-        whole, for_locations = self._scope.divide_guessed(refused, match)
+        in_full, for_locations = select_in_software(self._layout, refused, match)
         for path in for_locations:
             self.queue_for_locations(path, [path])
-        return texts.union(whole)
+        return texts.union(in_full)
 
     def take_kept(self) -> list[str]:
         """Return what edges have named since the last call, if the store has a root file system."""
@@ -90,7 +97,7 @@ class Frontier:
     def queue_for_locations(self, origin: str, paths: Iterable[str]) -> None:
         """Have files searched for network locations. They count as guesses of what leads to `origin`."""
         files = (path for path in paths if path not in self._index.subdirectories and not is_rsync_leftover(path))
-        selected = set(filter(self._scope.may_read_locations, files))
+        selected = {path for path in files if may_read_locations(self._layout, path)}
         self._graph.small_trees.setdefault(origin, set()).update(selected)
         self._for_locations |= selected
 
@@ -105,9 +112,9 @@ class Frontier:
         directories = {path for start in self._parents_of_named for path in (start, *iter_parents(start))}
         directories -= self._searched_for_lists
         self._searched_for_lists |= directories
-        searched = (directory for directory in directories if self._scope.zone_of(directory) is Zone.OPEN)
+        searched = (directory for directory in directories if self._layout.zone_of(directory) is Zone.SITE)
         files = (path for directory in searched for path in self._index.files.get(directory, ()))
-        return sorted(set(filter(is_checksum_list, files)) - self._scope.unsearched)
+        return sorted({path for path in files if is_checksum_list(path) and not self._layout.unsearched.is_known(path)})
 
     def _enter(self, top: str, match: Match) -> set[str]:
         """Return the texts of a directory. Below its first level only boot files count, and the rest of a small tree.
@@ -118,16 +125,17 @@ class Frontier:
         graph = self._graph
         self.named[top] = max(match.reach, self.named.get(top, match.reach))
         is_small = is_small_tree(index, top)
-        texts = {join(top, _TREEINFO)} - self._scope.unsearched
+        treeinfo = join(top, _TREEINFO)
+        texts = set() if self._layout.unsearched.is_known(treeinfo) else {treeinfo}
         others = set[str]()
         is_whole = True
         for directory in index.walk(top):
             takes_all = directory == top and match.reach is Reach.ALL_TEXTS
             paths = index.list_paths(directory)
-            is_software = directory != top and self._scope.zone_of(directory) is Zone.SOFTWARE
-            if self._scope.is_configuration(directory) or (is_software and is_small and match.is_explicit):
+            is_software = directory != top and self._layout.zone_of(directory) is Zone.SOFTWARE
+            if self._layout.is_configuration(directory) or (is_software and is_small and match.is_explicit):
                 self.queue_for_locations(top, (file for path in paths for file in index.targets_of(path) or (path,)))
-            elif takes_all and not match.is_explicit and self._scope.is_source_tree(directory):
+            elif takes_all and not match.is_explicit and self._layout.is_source_tree(directory):
                 self.queue_for_locations(top, (path for path in paths if not index.targets_of(path)))
             # An export of `opt` does not make scripts of the sources below it.
             edge = match._replace(is_explicit=False) if is_software else match
@@ -136,7 +144,7 @@ class Frontier:
                 if is_package(path) or index.targets_of(path) or is_rsync_leftover(path):
                     continue
                 is_text = takes_all or is_boot_file(path)
-                if not (is_text or is_small) or not self._scope.may_read(path, edge):
+                if not (is_text or is_small) or not may_read(self._layout, path, edge):
                     is_whole = False
                 elif is_text:
                     texts.add(path)
@@ -155,16 +163,16 @@ class Frontier:
         for directory in index.walk(top):
             if not (links := index.added.get(directory)):
                 continue
-            is_explicit = not self._scope.is_in_root(f"{directory}/")
+            is_explicit = not self._layout.is_in_rootfs(f"{directory}/")
             edge = match._replace(is_explicit=is_explicit)
             targets = set[str]()
             for link in links:
                 for target in index.targets_of(link):
                     if is_explicit or not target.startswith(f"{top}/"):
                         targets.add(target)
-                    elif target not in index.subdirectories and self._scope.is_software_link(link, target):
+                    elif target not in index.subdirectories and is_software_link(self._layout, link, target):
                         self.queue_for_locations(top, [target])
-                    elif self._scope.zone_of(target) in (Zone.OPEN, Zone.SOFTWARE):
+                    elif self._layout.zone_of(target) in (Zone.SITE, Zone.SOFTWARE):
                         # The links to a system's own files lead to nothing new.
                         targets.add(target)
             found += [(target, edge) for target in targets]

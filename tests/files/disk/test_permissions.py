@@ -17,7 +17,7 @@ from agent.base.errors import Unavailable
 from agent.base.text.advice import command
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.findings import check_scan
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_SCRIPT_SIZE
 from agent.files.wire import KeptFile
 from tests.support.fakes.file_service import FilesSetup, SetReferences

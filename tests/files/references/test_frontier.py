@@ -9,9 +9,10 @@ from agent.files.references.graph import Graph
 from agent.files.references.match.edge import Match, Reach, Strength
 from agent.files.references.match.entries import list_files
 from agent.files.references.match.keep_patterns import KeepPatterns
-from agent.files.references.match.scope import MAX_SMALL_TREE, Scope
+from agent.files.references.match.layout import MAX_SMALL_TREE, Layout
 from agent.files.references.match.software import MAX_SITE_SOURCES, find_software
 from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.match.unsearched import Unsearched
 
 LIBRARIES = [f"node/usr/lib/{number}.so" for number in range(MAX_SMALL_TREE + 1)]
 ROOT = ["node/usr/bin/sh", *LIBRARIES]
@@ -19,7 +20,7 @@ ROOT = ["node/usr/bin/sh", *LIBRARIES]
 
 def make_frontier(files, links=None):
     index = StoreIndex(files, links or {})
-    return Frontier(Graph(index), Scope(index))
+    return Frontier(Graph(index), Layout(index))
 
 
 def edge(path, **fields):
@@ -58,7 +59,7 @@ def test_leftovers_and_packages_in_etc_are_not_read():
 
 @pytest.mark.parametrize(("files", "expected"), [(ROOT, True), (ROOT[:2], False), (LIBRARIES, False)])
 def test_a_root_is_large_and_has_programs_and_libraries(files, expected):
-    assert Scope(StoreIndex(files, {})).is_in_root("node/a") == expected
+    assert Layout(StoreIndex(files, {})).is_in_rootfs("node/a") == expected
 
 
 def test_a_root_itself_is_no_software():
@@ -67,11 +68,11 @@ def test_a_root_itself_is_no_software():
 
 
 def test_only_the_top_of_an_unsearched_tree_is_named():
-    scope = Scope(StoreIndex((), {}), patterns=KeepPatterns(["out"], []))
-    scope.zone_of("out/a/b")
-    assert scope.unsearched == {"out"}
+    layout = Layout(StoreIndex((), {}), Unsearched(patterns=KeepPatterns(["out"], [])))
+    layout.zone_of("out/a/b")
+    assert layout.unsearched.list_known() == {"out"}
 
 
 def test_guesses_skip_kept_packages_leftovers_and_links_to_directories():
     index = StoreIndex(["el9/os/a.rpm", "el9/os/a.sh", "b.rpm", ".b.rpm.Xa81Qz"], {"el9": ["latest"]})
-    assert set(list_files(index, Scope(index), {"el9"}, with_system=False).paths) == {"el9/os/a.sh", "b.rpm"}
+    assert set(list_files(index, Layout(index), {"el9"}, with_system=False).paths) == {"el9/os/a.sh", "b.rpm"}

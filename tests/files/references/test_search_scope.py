@@ -7,7 +7,7 @@ import pytest
 from agent.ctl.commands.files.kept_views import format_kept
 from agent.files.findings import check_keep_patterns
 from agent.files.references.match.keep_patterns import KeepPatterns
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.roots.configured import MAX_UNSEARCHED_FILES, ScanFilter
 from tests.files.small_store import BINARY, URL, make_site
 from tests.support.agents.local_head import LocalHead

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.ctl.commands.files.kept_views import format_kept
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_SCRIPT_SIZE, MAX_SMALL_TREES_SIZE, MAX_TOTAL_SIZE
 from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import BINARY, HOUR, URL, make_site

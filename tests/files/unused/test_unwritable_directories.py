@@ -21,7 +21,7 @@ from agent import __version__
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.failures import FailedRemoval
 from agent.files.findings import check_scan
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.roots.host_files import HostFiles
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.records.record import Kind, Record

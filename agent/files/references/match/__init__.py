@@ -2,9 +2,10 @@
 
 These modules have the rules for unpacked root file systems:
 
-- `scope`: what a root file system is, its zones, and which texts of each zone are read after a path, a guess or a link.
+- `layout`: what a rootfs is, and its zones.
+- `read_rules`: which texts of each zone are read after a path, a guess or a link.
 - `software`: which trees are installed software, and which of those are recognized.
-- `root_texts`: the network locations that count in every kept text, and the texts that a script singles out.
+- `rootfs_texts`: the network locations that count in every kept text, and the texts that a script singles out.
 
 Two rules follow only from these modules together:
 

@@ -32,7 +32,7 @@ class Match(NamedTuple):
     is_pattern: bool = False
     """The word has a variable or a wildcard."""
     is_explicit: bool = False
-    """The word is the path of a file, or a URL on a head. Only that has a system's own file read: see `Scope`."""
+    """The word is the path of a file, or a URL on a head. A system's own files are read only after such a word."""
     is_by_name: bool = False
     """The word has the whole name of the file, though perhaps not its directory."""
     is_assembled: bool = False

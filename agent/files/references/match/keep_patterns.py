@@ -44,11 +44,11 @@ class _Reading:
 
 
 class KeepPatterns:
-    """All readings of `files.keep`. `roots` are the absolute paths of the store."""
+    """All readings of `files.keep`. `store_paths` are the absolute paths of the store."""
 
-    def __init__(self, keep: Sequence[str], roots: Sequence[str], *, is_strict: bool = False) -> None:
+    def __init__(self, keep: Sequence[str], store_paths: Sequence[str], *, is_strict: bool = False) -> None:
         self._keep = keep
-        self._roots = roots
+        self._store_paths = store_paths
         self._is_strict = is_strict
         self._line = ", ".join(keep)
         self._words = list(re.finditer(r"[^\s,;]+", self._line))
@@ -60,7 +60,7 @@ class KeepPatterns:
     @cached_property
     def strict(self) -> KeepPatterns:
         """The same line, in which a path that starts with `/` or `./` matches in one place only."""
-        return KeepPatterns(self._keep, self._roots, is_strict=True)
+        return KeepPatterns(self._keep, self._store_paths, is_strict=True)
 
     def prefer_whole_names(self, paths: Iterable[str]) -> KeepPatterns:
         """Return the patterns without `Rocky` and `9`, if `Rocky 9` matches one of the paths."""
@@ -135,7 +135,7 @@ class KeepPatterns:
                 continue
             if self._is_strict and _is_alternative(self._line, start):
                 continue
-            if patterns := set(_patterns(text, self._roots, is_strict=self._is_strict)):
+            if patterns := set(_patterns(text, self._store_paths, is_strict=self._is_strict)):
                 parts = (part for pattern in patterns for part in re.findall(r"[^*/]+", pattern))
                 self._fixed_parts.update(re.split(r"[?\[]", part)[0] for part in parts)
                 needs = all(_SEPARATOR.search(re.sub(r"\[[^\]]*\]", "", pattern)) for pattern in patterns)
@@ -163,9 +163,9 @@ class _Matcher:
 
 
 @lru_cache(maxsize=4)
-def compile_keep(keep: tuple[str, ...], roots: tuple[str, ...]) -> KeepPatterns:
+def compile_keep(keep: tuple[str, ...], store_paths: tuple[str, ...]) -> KeepPatterns:
     """Return the readings of `files.keep`. They are made once for each configuration."""
-    return KeepPatterns(keep, roots)
+    return KeepPatterns(keep, store_paths)
 
 
 def _is_alternative(line: str, position: int) -> bool:
@@ -183,7 +183,7 @@ def _comment_spans(keep: Sequence[str]) -> Iterator[range]:
         end += len(", ")
 
 
-def _patterns(text: str, roots: Sequence[str], *, is_strict: bool) -> Iterator[str]:
+def _patterns(text: str, store_paths: Sequence[str], *, is_strict: bool) -> Iterator[str]:
     """Yield the shell patterns that a text can stand for. They match a path of the store after a slash."""
     text = normalize("NFC", text)
     bare = text.strip(_QUOTES)
@@ -196,7 +196,7 @@ def _patterns(text: str, roots: Sequence[str], *, is_strict: bool) -> Iterator[s
     forms |= {re.sub(r"\{\w+\.\.\w+\}", "*", form).replace("[^", "[!") for form in forms}
     forms |= {expanded for form in forms for expanded in _expand_braces(form)}
     for form in forms:
-        paths = list(_relative_paths(form, roots))
+        paths = list(_relative_paths(form, store_paths))
         start = "*/"
         if is_strict and form.startswith(("/", "./")):
             start = "/"
@@ -206,16 +206,17 @@ def _patterns(text: str, roots: Sequence[str], *, is_strict: bool) -> Iterator[s
             yield from (start + spelling for spelling in spellings if spelling)
 
 
-def _relative_paths(text: str, roots: Sequence[str]) -> Iterator[str]:
+def _relative_paths(text: str, store_paths: Sequence[str]) -> Iterator[str]:
     """Yield the path as it is written, and then without the path of the store."""
     path = "/".join(part for part in text.split("/") if part not in ("", "."))
     yield path
     if text in (".", "./"):
         yield "*"
-    for root in roots:
-        parts, depth = f"/{path}".split("/"), root.count("/") + 1
+    for store_path in store_paths:
+        parts = f"/{path}".split("/")
+        depth = store_path.count("/") + 1
         top = "/".join(parts[:depth])
-        if text.startswith("/") and len(parts) >= depth and (top == root or fnmatchcase(root, top)):
+        if text.startswith("/") and len(parts) >= depth and (top == store_path or fnmatchcase(store_path, top)):
             yield "/".join(parts[depth:]) or "*"
 
 

@@ -20,10 +20,10 @@ from agent.files.references.match.directories import DirectoryRule
 from agent.files.references.match.edge import Edge, Match, Reach
 from agent.files.references.match.entries import Entries, list_directories, list_files, list_recognized_software
 from agent.files.references.match.hosts import may_be_head
+from agent.files.references.match.layout import Layout, Zone, spells_system_directory
 from agent.files.references.match.path_patterns import matches_pattern
 from agent.files.references.match.paths import NO_PLACE, Lookup, PathRule, Place
 from agent.files.references.match.pieces import PieceRule
-from agent.files.references.match.scope import Scope, Zone, spells_system_directory
 from agent.files.references.match.software import is_source
 from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
 from agent.files.references.words.readings import fold
@@ -67,10 +67,10 @@ class MatchedText(NamedTuple):
 class Matcher:
     """`store_name` is the last part of the store's path, `heads` are the short names and addresses of all heads."""
 
-    def __init__(self, index: StoreIndex, scope: Scope, store_name: str, heads: Set[str]) -> None:
+    def __init__(self, index: StoreIndex, layout: Layout, store_name: str, heads: Set[str]) -> None:
         self.path_rule = PathRule(index, store_name, heads)
         self._index = index
-        self._scope = scope
+        self._layout = layout
         self._store_name = store_name
         self._heads = heads
         self._first_parts: dict[Line, frozenset[str]] = {}
@@ -85,7 +85,7 @@ class Matcher:
         for line in scan.lines:
             checkpoint(path)
             lines.append(self._match_line(line, path, place if self._is_local(line, nearby) else NO_PLACE))
-        return MatchedText(path, scan, lines, is_source(path) and self._scope.is_installed(path))
+        return MatchedText(path, scan, lines, is_source(path) and self._layout.is_installed(path))
 
     def guess(self, texts: Sequence[MatchedText], named: Mapping[str, Reach], read: Set[str]) -> list[list[Edge]]:
         """Apply the other rules, and return the further edges of each text. One pass over the store serves all texts.
@@ -96,7 +96,7 @@ class Matcher:
         directories = list_directories(self._index)
         matches = self._guess_directories(lines, directories)
         kept = _collect_paths(matches, Reach.BOOT_FILES).union(named)
-        files = list_files(self._index, self._scope, kept, with_system=False)
+        files = list_files(self._index, self._layout, kept, with_system=False)
         for line, match in self._guess_files(lines, files, kept):
             matches[line].append(match)
 
@@ -111,7 +111,7 @@ class Matcher:
 
     @cached_property
     def _software(self) -> Entries:
-        return list_recognized_software(self._index, self._scope)
+        return list_recognized_software(self._index, self._layout)
 
     def _is_local(self, line: Line, nearby: Sequence[Set[str]]) -> bool:
         """Return whether a word may be relative to its text. Most lines mean the same in all places."""
@@ -156,7 +156,7 @@ class Matcher:
         self, lines: Sequence[_MatchedLine], files: Entries, kept: Set[str]
     ) -> Iterator[tuple[_MatchedLine, Match]]:
         # A system has most of the files of a store, and few words need them.
-        list_all_files = cache(lambda: list_files(self._index, self._scope, kept, with_system=True))
+        list_all_files = cache(lambda: list_files(self._index, self._layout, kept, with_system=True))
         words = _list_patterns(lines)
         by_pattern = patterns.match_files(words, files, self._store_name)
         if explicit := [word for word in words if self._is_url(word) and spells_system_directory(word.path)]:
@@ -180,7 +180,7 @@ class Matcher:
         if "/" not in directory.lstrip("/") or "*" in directory:
             return
         for match in self._look_up(replace(word, text=parent_of(word.text)), NO_PLACE).matches:
-            software = (path for path in match.paths if self._scope.zone_of(path) is Zone.SOFTWARE)
+            software = (path for path in match.paths if self._layout.zone_of(path) is Zone.SOFTWARE)
             files = (file for path in software for file in self._index.list_paths(path))
             if paths := frozenset(file for file in files if matches_pattern(pattern, name_of(file))):
                 yield Match(f"{match.spelling}/{pattern}", paths, is_pattern=True, is_explicit=True)

@@ -81,7 +81,7 @@ def find_fitting(patterns: Collection[str], entries: Entries) -> dict[str, froze
 def _follow_links(patterns: Collection[str], index: StoreIndex) -> dict[str, set[str]]:
     """Return the patterns and what they become behind links to directories, each with those that it stands for.
 
-    With `nodes/n1 -> root`, `nodes/*/a` becomes `root/a` and `root/*/a`. A link for each node adds nothing to that,
+    With `nodes/n1 -> el9`, `nodes/*/a` becomes `el9/a` and `el9/*/a`. A link for each node adds nothing to that,
     while to spell each file through each link would take the product of both.
     """
     origins = {pattern: {pattern} for pattern in patterns}

@@ -32,16 +32,16 @@ _KNOWN_DIRECTORY = re.compile(
 _TOOLCHAIN = re.compile(r"(?:python|pypy|perl|ruby|node|julia|java|go|rustc|gcc|clang|nvcc|cmake|tclsh|R)[-\d.]*")
 
 
-def find_software(index: StoreIndex, root: str) -> Iterator[str]:
-    """Yield the directories of a root that hold only installed software. They may be nested."""
+def find_software(index: StoreIndex, rootfs: str) -> Iterator[str]:
+    """Yield the directories of a rootfs that hold only installed software. They may be nested."""
     total: dict[str, int] = {}
     unclaimed: dict[str, int] = {}
     # From the bottom up, so that a library in `opt/site/vendor` does not turn `opt/site` into software.
-    for directory in reversed(list(index.walk(root))):
+    for directory in reversed(list(index.walk(rootfs))):
         children = index.subdirectories[directory]
         own = sum(map(is_source, index.files.get(directory, ())))
         total[directory] = own + sum(total[child] for child in children)
-        if directory == root or name_of(directory) in _SHARED:
+        if directory == rootfs or name_of(directory) in _SHARED:
             continue
         if _is_one_program(index, directory):
             count = total[directory]

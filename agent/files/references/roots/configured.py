@@ -13,8 +13,11 @@ from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.layout import Layout, Zone, is_small_tree, spells_system_directory
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.scope import Scope, Zone, is_boot_file, is_small_tree, spells_system_directory
+from agent.files.references.match.read_rules import (
+    is_boot_file,
+)
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
 from agent.files.wire import FileReferrer
@@ -130,20 +133,20 @@ def list_unmatched(index: StoreIndex, unsearched: KeepPatterns, known: Iterable[
     return unsearched.strict.unmatched(alias for path in paths for alias in add_aliases([path], links))
 
 
-def divide_kept(index: StoreIndex, scope: Scope, kept: Mapping[str, Protection]) -> tuple[set[str], set[str]]:
+def divide_kept(index: StoreIndex, layout: Layout, kept: Mapping[str, Protection]) -> tuple[set[str], set[str]]:
     """Return the kept paths that count as explicit edges, and those in which only network locations count."""
     explicit = {path for path, protection in kept.items() if "*" not in protection.pattern}
     files = set[str]()
     trees = set[str]()
     for path in kept.keys() - explicit:
         checkpoint(path)
-        if not scope.is_installed(path):
+        if not layout.is_installed(path):
             continue
         if spells_system_directory(f"{kept[path].pattern}/"):
             explicit.add(path)
         elif path not in index.subdirectories:
             files.add(path)
-        elif scope.zone_of(path) is Zone.SOFTWARE and is_small_tree(index, path):
+        elif layout.zone_of(path) is Zone.SOFTWARE and is_small_tree(index, path):
             trees.add(path)
     counts = Counter(kept[path] for path in files)
     explicit.update(path for path in files if counts[kept[path]] <= MAX_KEPT_SYSTEM_FILES)

@@ -9,7 +9,10 @@ from itertools import chain
 from agent.files.references.budget import checkpoint
 from agent.files.references.graph import HOST_FILE, Source
 from agent.files.references.match.edge import Edge, Match
-from agent.files.references.match.scope import Scope, is_boot_file
+from agent.files.references.match.layout import Layout
+from agent.files.references.match.read_rules import (
+    is_boot_file,
+)
 from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.roots.host_files import HostEntry, HostReferences
 from agent.files.references.words.word import Scan, Word
@@ -24,10 +27,10 @@ def is_menu(path: str) -> bool:
     return is_boot_file(path) or path.endswith(".conf") or any(part in f"/{path}" for part in _MENU_PARTS)
 
 
-def list_host_roots(index: StoreIndex, scope: Scope, found: HostReferences) -> dict[Source, FileReferrer]:
+def list_host_roots(index: StoreIndex, layout: Layout, found: HostReferences) -> dict[Source, FileReferrer]:
     """The root of an entry has its edge. That of a text's line has words, which the walk matches."""
     roots = {}
-    for file, number, path in chain(found.entries, _iter_menus_in_store(index, scope, found.store_as_place)):
+    for file, number, path in chain(found.entries, _iter_menus_in_store(index, layout, found.store_as_place)):
         paths = frozenset(index.look_up(path))
         if paths and "" not in paths:  # A link in the store may lead to its top.
             edge = Edge(number, Match(path, paths, is_explicit=True))
@@ -51,10 +54,10 @@ def drop_unmatched(roots: Mapping[Source, FileReferrer]) -> dict[Source, FileRef
     return {root: referrer for root, referrer in roots.items() if root.edges or root.scan.images}
 
 
-def _iter_menus_in_store(index: StoreIndex, scope: Scope, tftp_root: str) -> Iterator[HostEntry]:
+def _iter_menus_in_store(index: StoreIndex, layout: Layout, tftp_root: str) -> Iterator[HostEntry]:
     """If the store is the TFTP root, its menus are kept, and read like any other text of the store."""
     for path in sorted(filter(is_menu, index.iter_paths())) if tftp_root else ():
-        if index.is_file(path) and not scope.is_in_root(path):
+        if index.is_file(path) and not layout.is_in_rootfs(path):
             yield HostEntry(tftp_root, 0, path)
 
 

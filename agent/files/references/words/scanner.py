@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.words.checksums import is_checksum_line
-from agent.files.references.words.image_urls import find_image_keys, find_keys_in_paths
+from agent.files.references.words.image_urls import find_keys_in_line, find_keys_in_words
 from agent.files.references.words.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
 from agent.files.references.words.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
 from agent.files.references.words.word import Line, Scan, Word
@@ -104,7 +104,7 @@ class _TextWords:
     def finish(self) -> Scan:
         """Return what was added."""
         self._end_group()
-        self._images.update(find_keys_in_paths(word.text for word in self._distinct))
+        self._images.update(find_keys_in_words(word.text for word in self._distinct))
         return Scan(tuple(self._lines), tuple(self._numbers), frozenset(self._images))
 
     def _end_group(self) -> None:
@@ -238,13 +238,13 @@ def _iter_words(line: str, images: set[str]) -> Iterator[Word]:
     shapes = set[str]()
     tokens = set[str]()  # Most are the same in all readings.
     for reading in undo_escapes(line):
-        images.update(find_image_keys(reading, is_as_written=True))
+        images.update(find_keys_in_line(reading, is_as_written=True))
         if reading == line and _PLAIN_LINE.fullmatch(line):
             continue
         new_shapes = mark_computed_parts(reading) - shapes
         shapes |= new_shapes
         for shape in sorted(map(unquote_shape, new_shapes)):
-            images.update(find_image_keys(shape, is_as_written=False))
+            images.update(find_keys_in_line(shape, is_as_written=False))
             for token in _LOOSE_TOKEN.finditer(shape):
                 if token[0] not in tokens:
                     tokens.add(token[0])

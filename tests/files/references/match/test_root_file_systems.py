@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES
 from tests.files.small_store import HOUR, URL, make_site

@@ -7,7 +7,7 @@ import tracemalloc
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_SCRIPT_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
 from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import setup, store

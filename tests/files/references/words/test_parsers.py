@@ -19,9 +19,9 @@ from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import add_aliases, escape_non_utf8, unescape_non_utf8
 from agent.files.references.match.hosts import may_be_head
 from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.layout import Layout
 from agent.files.references.match.matcher import Matcher
 from agent.files.references.match.named_path import match_filename
-from agent.files.references.match.scope import Scope
 from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.texts.memory import KnownText, TextTable
 from agent.files.references.words.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
@@ -83,7 +83,7 @@ def use(scan: Scan) -> None:
     stored = msgspec.json.encode(TextTable.of([KnownText("a1/text", scan)]))
     assert msgspec.json.decode(stored, type=TextTable).unpack()[0].scan == scan
     index = StoreIndex(FILES, LINKS)
-    matcher = Matcher(index, Scope(index), "store", {"h"})
+    matcher = Matcher(index, Layout(index), "store", {"h"})
     matcher.guess([matcher.match_paths("a1/text", scan)], {}, set())
     place = matcher.path_rule.place_of("a1/text")
     for line in scan.lines:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.files.references.match.root_texts import MAX_SINGLED_OUT
-from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.match.layout import MAX_SMALL_TREE
+from agent.files.references.match.rootfs_texts import MAX_SINGLED_OUT
 from agent.files.references.service import References
 from agent.files.references.texts.other_heads import Hosts, OtherHeads
 from agent.files.references.texts.reader import MAX_SMALL_TREES_SIZE, Quota, TextCache, TextReader, Unread
@@ -220,7 +220,7 @@ async def test_equal_texts_share_a_scan_but_only_within_their_quota():
         store.put(name, f"wget head/{DRIVER}".encode())
     reader = TextReader(store, TextCache())
     plain = await reader.read(["a"], Quota.LOCATIONS)
-    scripts = await reader.read(["a", "b"], Quota.ROOT_LOCATIONS)
+    scripts = await reader.read(["a", "b"], Quota.ROOTFS_LOCATIONS)
     assert not plain["a"].lines
     assert scripts["a"].lines
     assert scripts["a"] is scripts["b"]
@@ -233,7 +233,7 @@ async def test_each_copy_of_a_text_counts_towards_the_quota_in_the_first_search_
     for name in names:
         store.put(name, text.encode())
     cache = TextCache()
-    first = await TextReader(store, cache).read(names, Quota.ROOT_LOCATIONS)
+    first = await TextReader(store, cache).read(names, Quota.ROOTFS_LOCATIONS)
     assert first[names[0]].lines
     assert first[names[-1]] is Unread.OVER_LIMIT
-    assert await TextReader(store, cache).read(names, Quota.ROOT_LOCATIONS) == first
+    assert await TextReader(store, cache).read(names, Quota.ROOTFS_LOCATIONS) == first

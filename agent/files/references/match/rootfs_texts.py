@@ -1,4 +1,4 @@
-"""Two rules for the texts that a site may have written in a root file system. They add to those of `Scope`. Pure.
+"""Two rules for the texts that a site may have written in a rootfs. They add to `read_rules`. Pure.
 
 1. The network locations count in each such text that is kept, whatever leads to it.
 2. In a source tree, a text that a script singles out is read in full.
@@ -14,8 +14,9 @@ from itertools import filterfalse, islice
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.edge import Match, Reach
 from agent.files.references.match.hosts import may_be_head, shorten_host
+from agent.files.references.match.layout import Layout, Zone
 from agent.files.references.match.packages import is_package_index
-from agent.files.references.match.scope import Scope, Zone
+from agent.files.references.match.read_rules import may_read_locations
 from agent.files.references.match.software import is_inert, is_never_run, is_source
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.locations import select_words
@@ -23,7 +24,7 @@ from agent.files.references.words.word import Scan
 from agent.files.unused_rules import is_rsync_leftover
 
 MAX_SINGLED_OUT = 100
-"""Files in the source trees of one root. A word that fits more singles out none."""
+"""If a word matches more files than this in the source trees of one rootfs, it singles out none."""
 _FIXED_PART = re.compile(r"\.\w++\Z|(?:^|/)[\w.-]{2,}+(?:/[^/]*+)?\Z")
 """Of a pattern: its extension, its name, or the name of its directory."""
 _DRIVE = re.compile(r"[A-Za-z]")
@@ -31,12 +32,12 @@ _DRIVE = re.compile(r"[A-Za-z]")
 _LOOPBACK = ("127.", "::1")
 
 
-class RootTexts:
+class RootfsTexts:
     """The rules for one walk. `heads` are the short names and addresses of all heads."""
 
-    def __init__(self, index: StoreIndex, scope: Scope, heads: Set[str]) -> None:
+    def __init__(self, index: StoreIndex, layout: Layout, heads: Set[str]) -> None:
         self._index = index
-        self._scope = scope
+        self._layout = layout
         self._heads = heads
         self._is_head = cache(partial(_is_head, heads=heads))
         self._taken = set[str]()
@@ -67,7 +68,7 @@ class RootTexts:
     def _is_in_software(self, path: str) -> bool:
         """Return whether a file belongs to recognized software."""
         directory = parent_of(path)
-        return self._scope.zone_of(directory) is Zone.SOFTWARE and not self._scope.is_source_tree(directory)
+        return self._layout.zone_of(directory) is Zone.SOFTWARE and not self._layout.is_source_tree(directory)
 
     def select_locations(self, path: str, scan: Scan) -> Scan:
         """Return the locations that count in a text. Software has thousands of links to manuals and test servers."""
@@ -84,19 +85,19 @@ class RootTexts:
 
         Programs link to their own sources, and have examples such as `http://host/setup.py`.
         """
-        if not (match.is_certain or (match.is_explicit and not self._scope.is_installed(path))):
-            return match._replace(paths=frozenset(filterfalse(self._scope.is_in_root, match.paths)))
+        if not (match.is_certain or (match.is_explicit and not self._layout.is_installed(path))):
+            return match._replace(paths=frozenset(filterfalse(self._layout.is_in_rootfs, match.paths)))
         if path in self._with_examples:
-            return match._replace(paths=frozenset(filterfalse(self._scope.is_below_recognized, match.paths)))
+            return match._replace(paths=frozenset(filterfalse(self._layout.is_below_recognized, match.paths)))
         if self._is_in_software(path):  # An example can have the name of a head, such as `server`.
             directories = (named for named in match.paths if named in self._index.subdirectories)
-            libraries = frozenset(filter(self._scope.is_below_recognized, directories))
+            libraries = frozenset(filter(self._layout.is_below_recognized, directories))
             return match._replace(paths=match.paths - libraries)
         return match
 
     def take_singled_out(self, script: str, matches: Iterable[Match]) -> Iterator[tuple[str, str]]:
         """Yield each new text that the edges of a script single out, after the path that the edge names."""
-        is_program = is_source(script) and self._scope.is_installed(script)
+        is_program = is_source(script) and self._layout.is_installed(script)
         if (is_source(script) and is_never_run(script)) or self._is_in_software(script):
             return
         for match in filter(_is_specific, matches):
@@ -104,12 +105,12 @@ class RootTexts:
             if (match.paths, with_sources) in self._examined:
                 continue
             self._examined.add((match.paths, with_sources))
-            by_root: dict[str | None, list[tuple[str, str]]] = {}
+            by_rootfs: dict[str | None, list[tuple[str, str]]] = {}
             for path in match.paths:
                 checkpoint(path)
                 if files := self._list_in_source_tree(path, with_sources=with_sources):
-                    by_root.setdefault(self._scope.root_of(path), []).extend((path, file) for file in files)
-            for found in by_root.values():
+                    by_rootfs.setdefault(self._layout.rootfs_of(path), []).extend((path, file) for file in files)
+            for found in by_rootfs.values():
                 if len(found) <= MAX_SINGLED_OUT:
                     yield from ((path, file) for path, file in found if self._may_read(file))
 
@@ -118,10 +119,10 @@ class RootTexts:
         index = self._index
         if path not in index.subdirectories:
             is_wanted = with_sources or not is_source(path)
-            return [path] if is_wanted and self._scope.is_source_tree(parent_of(path)) else []
-        if not self._scope.is_source_tree(path):
+            return [path] if is_wanted and self._layout.is_source_tree(parent_of(path)) else []
+        if not self._layout.is_source_tree(path):
             return []
-        directories = filter(self._scope.is_source_tree, index.walk(path))
+        directories = filter(self._layout.is_source_tree, index.walk(path))
         below = (file for directory in directories for file in index.list_paths(directory))
         files = list(islice(below, MAX_SINGLED_OUT + 1))
         if len(files) > MAX_SINGLED_OUT:
@@ -130,16 +131,16 @@ class RootTexts:
         return [target for target in targets if with_sources or not is_source(target)]
 
     def _is_searched(self, directory: str) -> bool:
-        scope = self._scope
-        if not scope.is_in_root(f"{directory}/"):
+        layout = self._layout
+        if not layout.is_in_rootfs(f"{directory}/"):
             return False
-        return scope.zone_of(directory) is not Zone.SYSTEM or scope.is_configuration(directory)
+        return layout.zone_of(directory) is not Zone.SYSTEM or layout.is_configuration(directory)
 
     def _may_read(self, path: str) -> bool:
         checkpoint(path)
         if self._index.targets_of(path) or is_rsync_leftover(path) or is_package_index(path):
             return False
-        return self._scope.may_read_locations(path)
+        return may_read_locations(self._layout, path)
 
 
 def _is_head(host: str, heads: Set[str]) -> bool:
