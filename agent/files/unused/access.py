@@ -24,7 +24,8 @@ from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.denied_files import DeniedFile, add_up_trees
 from agent.files.unused.exposed_files import list_exposed, warn_of_exposed
-from agent.files.unused.finder import SearchResult, UnusedFileFinder, explain_protection
+from agent.files.unused.finder import UnusedFileFinder, explain_protection
+from agent.files.unused.search_result import SearchResult
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile
 

@@ -19,8 +19,9 @@ from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.unused.finder import SearchResult, UnusedFile, UnusedFileFinder, explain_protection
+from agent.files.unused.finder import UnusedFileFinder, explain_protection
 from agent.files.unused.guessed_files import name_guess, name_root
+from agent.files.unused.search_result import SearchResult, UnusedFile
 from agent.files.unused.usage_tally import MAX_ENTRIES, Keeper, UsageTally
 from agent.files.wire import DirectoryUsage, KeptFile
 

@@ -34,15 +34,9 @@ from agent.files.unused.access import AccessAdviser
 from agent.files.unused.directories import is_named
 from agent.files.unused.directory_usage import DirectoryMeter
 from agent.files.unused.disk_space import DiskSpace
-from agent.files.unused.finder import (
-    SearchResult,
-    SearchTotals,
-    UnusedFile,
-    UnusedFileFinder,
-    result_meta,
-    select_unused,
-)
+from agent.files.unused.finder import UnusedFileFinder
 from agent.files.unused.named_files import select_named
+from agent.files.unused.search_result import SearchResult, SearchTotals, UnusedFile, result_meta, select_unused
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile, RemovalMeta, StoredFile
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock

@@ -12,7 +12,7 @@ from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.service import References
 from agent.files.trash.outcomes import Outcomes
 from agent.files.unused.file_service import FileService, RemovalResult
-from agent.files.unused.finder import SearchResult
+from agent.files.unused.search_result import SearchResult
 from agent.files.unused_rules import is_partial_upload
 from agent.records.maintenance_lock import RenewableLock
 from agent.records.record import RecordFinding

@@ -16,8 +16,9 @@ from agent.files.references.graph import Graph, Mark
 from agent.files.references.match.store_index import iter_parents
 from agent.files.references.search import ReferenceSearch
 from agent.files.unused.directories import iter_files_below
-from agent.files.unused.finder import SearchResult, UnusedFileFinder, select_unused
+from agent.files.unused.finder import UnusedFileFinder
 from agent.files.unused.guessed_files import GuessedFiles, describe_file, describe_overruled, name_root, select_listed
+from agent.files.unused.search_result import SearchResult, select_unused
 from agent.files.wire import KeptFile
 
 _MAX_TRIED = 100

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from agent.base.clock import Clock
 from agent.files.references.search import ReferenceSearch
 from agent.files.unused.file_service import FileService
-from agent.files.unused.finder import SearchResult
+from agent.files.unused.search_result import SearchResult
 from agent.files.wire import DirectoryUsage
 from agent.images.usage.image_files import find_booted_files
 from agent.images.usage.service import UsageService

@@ -21,7 +21,7 @@ from agent.files.objects.links import StoredObject, targets_of
 from agent.files.references.roots.released_names import USE, ReleasedNames, list_releases
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.unused.finder import SearchTotals
+from agent.files.unused.search_result import SearchTotals
 from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
 from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
 from agent.images.rollback.points import point_uid

@@ -1,0 +1,200 @@
+"""The result of a search for unused files, its form in the API, and the totals of all searches."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence, Set
+from dataclasses import dataclass, field
+from itertools import chain
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from agent.base.text.advice import Text
+from agent.files.failures import FailedRemoval
+from agent.files.file_entries import FileStat, Obstacle
+from agent.files.paths import escape_non_utf8
+from agent.files.references.match.store_index import iter_parents
+from agent.files.references.search import ReferenceSearch
+from agent.files.unused.denied_files import DeniedFile
+from agent.files.unused.directories import list_whole_directories
+from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, OverruledReferences
+from agent.files.wire import Caveats, DanglingLink, KeptFile, StoredFile, UnusedMeta, UnwritableTree
+
+
+class UnusedFile(Struct, frozen=True, gc=False):
+    """An unused file. It is removed only if its `stat` is still the same."""
+
+    stat: FileStat
+    stored_file: StoredFile
+
+
+@dataclass(slots=True)
+class SearchResult:
+    """The result of one search."""
+
+    references: ReferenceSearch
+    started: float = 0.0
+    unused: list[UnusedFile] = field(default_factory=list)
+    kept: list[KeptFile] = field(default_factory=list)
+    """Unreferenced files that are not unused, each with the reason."""
+    failed: list[FailedRemoval] = field(default_factory=list)
+    """Those of `kept` that only an error keeps."""
+    denied: list[DeniedFile] = field(default_factory=list)
+    """Those of `kept` that a permission protects."""
+    linked: set[str] = field(default_factory=set)
+    """Files that nothing needs under this name, and that stay because of another one."""
+    blocked: list[FileStat] = field(default_factory=list)
+    """Files that cannot move because the store itself is closed or read-only."""
+    unwritable: Sequence[UnwritableTree] = ()
+    access: Sequence[KeptFile] = ()
+    """See `RemovalMeta`."""
+    named_directories: Set[str] = frozenset()
+    """The names in a removal that stand for the files below them."""
+    skipped: list[KeptFile] = field(default_factory=list)
+    """Directories that the agent did not scan, each with the reason."""
+    scanned: int = 0
+    referenced: int = 0
+    """The number of files in the store to which objects refer."""
+    caveats: Caveats | None = None
+    duration: float = 0.0
+    keep: tuple[str, ...] = ()
+    """The value of `files.keep` during the search."""
+    unmatched_keep: list[str] = field(default_factory=list)
+    """Its parts that match no file."""
+    unsearched: tuple[str, ...] = ()
+    """The value of `files.unsearched` at the start of the search."""
+    guessed: GuessedFiles = field(default_factory=GuessedFiles)
+    overruled: OverruledReferences = field(default_factory=OverruledReferences)
+    unlisted: int = 0
+    """The number of files below a named directory that stay, and are not in `kept`."""
+    is_partial: bool = False
+    """Only some of the unreferenced files were examined."""
+    is_listing: bool = False
+    """No file is removed by this result, so the search for qcow2 overlays may skip packages and sources."""
+
+    def keep_file(self, file: FileStat, reason: Text, *, failed: bool = False) -> None:
+        """Add a kept file. With `failed`, the reason is an error."""
+        self.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated, failed=failed))
+        if failed:
+            self.failed.append(FailedRemoval(file, reason))
+
+    def keep_blocked(self, file: FileStat, obstacle: Obstacle, other_reason: Text | None) -> None:
+        """Add a file that the agent cannot move. With `other_reason`, it would stay anyway, so nothing has failed."""
+        if obstacle.denial:
+            denied = DeniedFile(file, obstacle.denial, obstacle.text, other_reason)
+            self.denied.append(denied)
+            self.kept.append(denied.describe())
+        else:
+            self.keep_file(file, obstacle.text, failed=obstacle.is_error and other_reason is None)
+
+    def select_absent(self, filenames: set[str]) -> set[str]:
+        """Return the files that are not in the store. One below a directory that was not scanned may still be there."""
+        if not filenames:
+            return set()
+        scanned = chain.from_iterable(self.references.graph.index.files.values())
+        unlisted = filenames.difference(map(escape_non_utf8, scanned))
+        skipped = {directory.filename.rstrip("/") for directory in self.skipped}
+        return {name for name in unlisted if skipped.isdisjoint(iter_parents(name))}
+
+    @property
+    def meta(self) -> UnusedMeta:
+        """The API's `meta` beside the list of unused files."""
+        return result_meta([file.stored_file for file in self.unused], self.kept, self)
+
+
+def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: SearchResult) -> UnusedMeta:
+    """Return the API's `meta` beside a list of files. `bytes` is the space that the disk gets back."""
+    links = search.references.graph.index.links
+    targets = (file.filename for file in files if file.filename in links)
+    dangling = [DanglingLink(escape_non_utf8(link), target) for target in targets for link in links[target]]
+    # The limit of the list must not hide a failure, and files that are gone must not hide one that stays.
+    # Nor must an unwritable mirror: one of its files is enough to show that it has failed.
+    example = next((file for file in kept if file.unwritable and file.failed), None)
+    kept = sorted(kept, key=lambda one: (bool(one.unwritable) and one is not example, not one.failed, bool(one.gone)))
+    meta: UnusedMeta = {
+        "files": len(files),
+        "bytes": sum(file.size for file in files),
+        "scanned": search.scanned,
+        "took": round(search.duration, 3),
+        "kept": [*kept[:MAX_KEPT_LISTED], *search.guessed.listed][:MAX_KEPT_LISTED],
+        "kept_total": len(kept) + search.guessed.total + search.unlisted,
+        "skipped": search.skipped,
+        "unmatched_keep": search.unmatched_keep,
+    }
+    if search.guessed.groups:
+        meta["kept_groups"] = list(search.guessed.groups)
+    if search.unwritable:
+        meta["unwritable"] = list(search.unwritable[:MAX_KEPT_LISTED])
+    if private := sum(1 for file in kept if file.private):
+        meta["private_total"] = private
+    if search.references.unread:
+        meta["unread"] = list(search.references.unread[:MAX_KEPT_LISTED])
+    if len(search.references.unread) > MAX_KEPT_LISTED:
+        meta["unread_total"] = len(search.references.unread)
+    if search.caveats:
+        meta["caveats"] = search.caveats
+    if search.references.unasked:
+        meta["unasked"] = list(search.references.unasked)
+    if unsearched := search.references.graph.list_unsearched():
+        meta["unsearched"] = list(map(escape_non_utf8, unsearched[:MAX_KEPT_LISTED]))
+    if unmatched := search.references.graph.unmatched_unsearched:
+        meta["unmatched_unsearched"] = list(unmatched)
+    if directories := list_whole_directories(search.references, (file.filename for file in files)):
+        meta["directories"] = directories
+    if dangling:
+        meta["dangling"] = dangling[:MAX_KEPT_LISTED]
+    return meta
+
+
+@dataclass(slots=True)
+class SearchTotals:
+    """Counters of all searches, and the numbers of the last one, for the metrics and the doctor."""
+
+    succeeded: int = 0
+    failed: int = 0
+    seconds: float = 0.0
+    last_success: float | None = None
+    """When the last successful search ended, on the monotonic clock."""
+    failure: Text | None = None
+    """Why the last search failed, or None."""
+    failure_code: str = ""
+    """The code of that error."""
+    scanned: int = 0
+    referenced: int = 0
+    unused: int = 0
+    unused_bytes: int = 0
+    kept: int = 0
+    skipped: Sequence[KeptFile] = ()
+    keep: tuple[str, ...] = ()
+    unmatched_keep: Sequence[str] = ()
+    unsearched: tuple[str, ...] = ()
+    unmatched_unsearched: Sequence[str] = ()
+
+    def add(self, search: SearchResult) -> None:
+        """Count a successful search."""
+        self.succeeded += 1
+        self.seconds += search.duration
+        self.failure = None
+        self.skipped = search.skipped
+        self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
+        self.unsearched = search.unsearched
+        self.unmatched_unsearched = search.references.graph.unmatched_unsearched
+        if search.is_partial:
+            return
+        self.last_success = search.started + search.duration
+        self.scanned = search.scanned
+        self.referenced = search.referenced
+        self.unused = len(search.unused)
+        self.unused_bytes = sum(file.stored_file.size for file in search.unused)
+        self.kept = len(search.kept)
+
+
+def select_unused(unused: Sequence[UnusedFile], filenames: Container[str]) -> list[UnusedFile]:
+    """Return those with these names. A file frees no space if one of its hard links is left out."""
+    left_out = (file.stat for file in unused if file.stored_file.filename not in filenames)
+    staying = {file.inode for file in left_out if file.link_count > 1}
+    return [
+        UnusedFile(file.stat, replace(file.stored_file, size=0)) if file.stat.inode in staying else file
+        for file in unused
+        if file.stored_file.filename in filenames
+    ]
