@@ -34,7 +34,7 @@ from agent.database.wire import (
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStoreCleaner, Leftover, LeftoverOutcomes
 from agent.files.objects.links import find_broken_links, to_finding
-from agent.files.references.texts.question import one_question
+from agent.files.references.texts.shared_search import share_search
 from agent.records.backup_directory import select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import OBJECT_KINDS, Kind, RecordFinding
@@ -126,7 +126,7 @@ class DatabaseCleaner:
             state = _CleanState([], [])
             is_finished = False
             try:
-                with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
+                with caused_by(FileEventCause.DATABASE_CLEAN), share_search():
                     await self._perform_all(plan.actions, state, lock)
                 is_finished = True
             except (Conflict, Unavailable) as err:

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from msgspec import UNSET
 
 from agent.base.api.progress import Progress
-from agent.base.api.wire import QUESTION_HEADER, Changed
+from agent.base.api.wire import SEARCH_ID_HEADER, Changed
 from agent.base.disks.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
 from agent.config import LiveConfig
@@ -19,7 +19,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
 from agent.files.references.service import References
 from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
-from agent.files.references.texts.question import Question, one_question
+from agent.files.references.texts.shared_search import SharedSearch, share_search
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.files.wire import (
@@ -54,8 +54,8 @@ _EMPTY_TRASH_AUDIT = Audit("delete", "deleted", f"{_FILES} from the trash")
 @Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
 async def list_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """List the files that no object refers to and no process uses."""
-    with _question_of(request):
-        scan = await files.find_unused(ask=True)
+    with _share_clients_search(request):
+        scan = await files.find_unused(refresh_peers=True)
     return await asyncio.to_thread(lambda: Result([file.stored_file for file in scan.unused], meta=scan.meta))
 
 
@@ -102,10 +102,10 @@ async def remove_named(
     return await _remove(request, files, rollbacks, frozenset(filenames))
 
 
-def _question_of(request: RequestContext) -> AbstractContextManager[Question]:
-    """Share the question of the caller. A route that deletes permanently puts its own."""
-    token = request.http.headers.get(QUESTION_HEADER, "")
-    return one_question(token if token.isascii() and token.isalnum() else "")
+def _share_clients_search(request: RequestContext) -> AbstractContextManager[SharedSearch]:
+    """Reuse the client's search ID, so that each peer scans once. A permanent deletion always takes a new ID."""
+    search_id = request.http.headers.get(SEARCH_ID_HEADER, "")
+    return share_search(search_id if search_id.isascii() and search_id.isalnum() else "")
 
 
 async def _names_in_store(disks: Disks, live: LiveConfig, typed: Iterable[str]) -> list[str]:
@@ -123,7 +123,7 @@ async def _remove(
     force = request.flag("force")
     overrule = filenames is not None and request.flag("overrule")
     recursive = filenames is not None and request.flag("recursive")
-    with _question_of(request):
+    with _share_clients_search(request):
         removal = await files.remove(
             filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule, recursive=recursive
         )
@@ -164,7 +164,7 @@ async def list_references(request: RequestContext, disks: Disks, references: Ref
 @Route(READ_TEXTS, RouteAccess.OTHER_HEAD, parameters=("known",), flags=("fresh",), has_transient_refusals=True)
 async def tell_texts(request: RequestContext, references: References) -> Result[TextsAnswer]:
     """Tell another head the words of the text files that are needed here. With `fresh`, after a new search."""
-    with _question_of(request):
+    with _share_clients_search(request):
         return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
 
 

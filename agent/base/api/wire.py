@@ -7,8 +7,8 @@ from typing import Self, TypedDict
 
 from agent.base.text.advice import AdviceStep, Command, Message, Text
 
-QUESTION_HEADER = "X-Question"
-"""A random token on the requests of one command to several heads. Each head then searches its store once for all.
+SEARCH_ID_HEADER = "X-Question"
+"""A random ID on the requests of one command to several heads. Each head then searches its store once for all.
 
 It is a header because an agent of 0.5.0 refuses an unknown parameter.
 """

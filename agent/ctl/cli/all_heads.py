@@ -44,7 +44,7 @@ class _AllHeads:
         self._own_uid = roster.own_uid
         self._arguments = arguments
         self._display = arguments.display
-        self._agent = _with_new_question(agent)
+        self._agent = _with_new_search_id(agent)
         self._action = f"run `{arguments.command}` on all heads"
 
     def run(self, uid: str, **overrides: object) -> HeadOutcome:
@@ -85,7 +85,7 @@ class _AllHeads:
         plans = {uid: plan for uid, plan in outcomes.items() if isinstance(plan, Result)}
         if any(plan.to_confirm for plan in plans.values()):
             self._confirm(plans)
-        self._agent = _with_new_question(self._agent)  # The operator may have taken hours to confirm.
+        self._agent = _with_new_search_id(self._agent)  # The operator may have taken hours to confirm.
         for uid, plan in plans.items():
             # Each head plans again, because the heads before it may have changed the database or a shared store.
             outcomes[uid] = self.run(uid, display=replace(self._display, shown_items=plan.to_confirm))
@@ -108,8 +108,8 @@ class _AllHeads:
             eprint_result(merged)
 
 
-def _with_new_question(agent: AgentEndpoint) -> AgentEndpoint:
-    return replace(agent, question=os.urandom(16).hex())
+def _with_new_search_id(agent: AgentEndpoint) -> AgentEndpoint:
+    return replace(agent, search_id=os.urandom(16).hex())
 
 
 def _report_bug(err: Exception, command: str, uid: str) -> CliError:

@@ -50,8 +50,8 @@ class CleanupWait:
 
     def _begin(self, refusal: CliError) -> None:
         self.has_waited = True
-        # With the question of --all-heads, the other heads could report their references from before the wait.
-        self._agent = replace(self._agent, question=None)
+        # With the search ID of --all-heads, the other heads could report their references from before the wait.
+        self._agent = replace(self._agent, search_id=None)
         eprint(_describe_wait(refusal, self._budget.seconds))
 
     def _back_off(self, deadline: float) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agent.base.api.wire import QUESTION_HEADER
+from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.host.unix_socket import call_with_address
 from agent.base.text.advice import Message, Text, head
 
@@ -28,8 +28,8 @@ class AgentEndpoint:
     """Sent to the other head, for routes that need a token."""
     timeout: float | None = None
     """Seconds for each answer, from --timeout."""
-    question: str | None = None
-    """Sent in `QUESTION_HEADER`."""
+    search_id: str | None = None
+    """Sent in `SEARCH_ID_HEADER`."""
     is_verbatim: bool = False
     """The advice in its answers is not directed to `head` on arrival, because --json passes them on unchanged."""
 
@@ -75,8 +75,8 @@ def begin_request(
         headers["X-Head"] = agent.head
     if agent.head and agent.token:
         headers["Authorization"] = f"Bearer {agent.token}"
-    if agent.question:
-        headers[QUESTION_HEADER] = agent.question
+    if agent.search_id:
+        headers[SEARCH_ID_HEADER] = agent.search_id
     connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.sock.settimeout(agent.timeout or timeout)
     call_with_address(connection.sock.connect, agent.socket)

@@ -57,7 +57,7 @@ class DirectoryMeter:
 
     async def _search(self, top: str) -> SearchResult:
         return await self._finder.find(
-            ask=True, is_wanted=partial(is_within, directory=top) if top else None, is_listing=True
+            refresh_peers=True, is_wanted=partial(is_within, directory=top) if top else None, is_listing=True
         )
 
     async def _add_up(self, top: str, result: SearchResult, image_files: Collection[str]) -> DirectoryUsage:

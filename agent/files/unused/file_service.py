@@ -147,9 +147,9 @@ class FileService:
         """The progress of the current removal or search, or None."""
         return self._removal_progress or self.finder.progress
 
-    async def find_unused(self, *, ask: bool = False) -> SearchResult:
-        """Find the files that a removal would remove now. With `ask`, the other heads tell their texts afresh."""
-        return await self.finder.find(ask=ask, is_listing=True)
+    async def find_unused(self, *, refresh_peers: bool = False) -> SearchResult:
+        """Find the files that a removal would remove now. With `refresh_peers`, the other heads scan first."""
+        return await self.finder.find(refresh_peers=refresh_peers, is_listing=True)
 
     async def remove(
         self,
@@ -314,7 +314,7 @@ class FileService:
     ) -> SearchResult:
         """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
         is_wanted = None if filenames is None else partial(is_named, filenames)
-        search = await self.finder.find(ask=True, is_wanted=is_wanted)
+        search = await self.finder.find(refresh_peers=True, is_wanted=is_wanted)
         if filenames is None:  # For this removal, permissions are no errors, so it ends the warning about them.
             self.failures.forget(file.stat for file in search.denied)
         else:

@@ -138,7 +138,7 @@ class Pruner:
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
     ) -> PruneResult:
         """Plan a prune, and carry it out if `lock` is given."""
-        report = await self._usage.report(ask=True)
+        report = await self._usage.report(refresh_peers=True)
         due, kept = plan_prune(report.images, older_than, shown)
         if due:
             needed_elsewhere = await self._ask_other_heads()

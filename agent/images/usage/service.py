@@ -55,9 +55,9 @@ class UsageService:
         self._references = references
         self._clock = clock
 
-    async def report(self, *, ask: bool = False) -> ImageUsageReport:
-        """Scan the store, and describe all images. With `ask`, query the other heads for their text files first."""
-        search = await self._references.search(ask=ask)
+    async def report(self, *, refresh_peers: bool = False) -> ImageUsageReport:
+        """Scan the store, and describe all images. With `refresh_peers`, the other heads scan theirs first."""
+        search = await self._references.search(refresh_peers=refresh_peers)
         snapshot, files, removable = await self.find_unused(search)
         users = await asyncio.to_thread(find_users, snapshot.objects, snapshot.urls)
         contents = await asyncio.to_thread(_list_image_files, snapshot.objects)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from agent.base.api.wire import QUESTION_HEADER
+from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.base.text.advice import Message, head
 from agent.config import Config
@@ -20,7 +20,7 @@ OPERATOR_HEADER = "X-Operator"
 OUTCOME_HEADER = "X-Outcome"
 """In the response, for the journal of the head that has forwarded. Heads before 0.8.0 do not send it."""
 _OUTCOME_PATTERN = re.compile(r"changed=([01]), kept=([0-9]{1,9})")
-_REQUEST_HEADERS = ("Authorization", "If-Match", QUESTION_HEADER)
+_REQUEST_HEADERS = ("Authorization", "If-Match", SEARCH_ID_HEADER)
 _RESPONSE_HEADERS = ("ETag", "Location", "Allow", "Cache-Control", "WWW-Authenticate", "X-Stale")
 _EXTRA_TIMEOUT = 30.0
 """Seconds beyond `services.timeout`, the longest job of the other head."""

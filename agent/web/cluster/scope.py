@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from msgspec import Raw
 
-from agent.base.api.wire import QUESTION_HEADER
+from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.errors import AgentError, Forbidden, InvalidValue
 from agent.base.text.advice import Message, head
 from agent.peers.head_status import HeadState
@@ -54,7 +54,7 @@ async def answer_in_scope(
             code="not-a-known-head",
         )
     heads, headers = await list_heads(), operator_headers(request, self_uid)
-    headers[QUESTION_HEADER] = uuid4().hex
+    headers[SEARCH_ID_HEADER] = uuid4().hex
     own = await route.handler(request)
     # A change takes the cluster's maintenance lock, so the heads make it one after the other.
     turn = asyncio.Semaphore(1 if route.is_write else _CONCURRENT_READS)

@@ -130,9 +130,9 @@ def test_the_other_heads_are_asked_afresh_after_a_wait() -> None:
     def refuse(_agent: AgentEndpoint) -> str | None:
         raise CliError("no", code="busy")
 
-    wait = CleanupWait(AgentEndpoint("/nonexistent", question="before"))
-    assert wait.send(lambda agent: agent.question) == "before"
-    assert wait.send(refuse, retry=lambda agent: agent.question) is None
+    wait = CleanupWait(AgentEndpoint("/nonexistent", search_id="before"))
+    assert wait.send(lambda agent: agent.search_id) == "before"
+    assert wait.send(refuse, retry=lambda agent: agent.search_id) is None
 
 
 def busy_agent(refusal: Envelope = BUSY) -> Answers:

@@ -70,7 +70,7 @@ async def test_searches_back_off_until_somebody_asks_or_the_settings_change():
         setup.clock.move(2)
     assert await setup.unused() == ["old.iso"]
     await exceed()
-    assert (await setup.service.find_unused(ask=True)).unused
+    assert (await setup.service.find_unused(refresh_peers=True)).unused
     await exceed()
     setup.set(unsearched=("big",))
     assert await setup.unused() == ["old.iso"]

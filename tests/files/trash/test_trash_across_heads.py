@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.api.wire import QUESTION_HEADER
+from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.findings import check_trash
 from agent.files.references.walk import MAX_DEPTH
@@ -136,7 +136,7 @@ async def test_a_head_that_is_down_is_named_by_a_removal_and_blocks_nothing(tmp_
                 await wait_for(lambda: one.state_of(two) == "up")
                 await one.unused()
             await wait_for(lambda: one.state_of(two) == "down")
-            search = await one.agent.files.references.search(ask=True)
+            search = await one.agent.files.references.search(refresh_peers=True)
             meta = (await one.answer("DELETE", "/head/files/unused?force=1"))["meta"]
 
     assert meta["unasked"] == [{"uid": two.uid, "reason": "it is down, so its last answer counts"}]
@@ -149,12 +149,12 @@ async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way
     (one.store / "z.ks").write_text(f"%include {URL}/last.ks\n")
     await one.data("DELETE", "/head/files/unused?force=1")
     await let_expire(one)
-    await one.ask("GET", "/head/files/unused", headers={QUESTION_HEADER: "earlier"})
+    await one.ask("GET", "/head/files/unused", headers={SEARCH_ID_HEADER: "earlier"})
     (two.store / "node.ks").write_text(f"%include {URL}/z.ks\n")
     (two.store / "last.ks").write_text(f"liveimg --url={URL}/root.img\n")
 
     if way == "empty-trash":
-        await one.ask("DELETE", "/head/files/trash", headers={QUESTION_HEADER: "earlier"})
+        await one.ask("DELETE", "/head/files/trash", headers={SEARCH_ID_HEADER: "earlier"})
     elif way == "clean":
         await one.data("POST", "/database/clean", {})
     else:
@@ -192,7 +192,7 @@ async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(he
 @pytest.mark.parametrize(
     "order", [(0, 1, 2, 1, 2), pytest.param((1, 2, 1, 2, 1, 2, 1, 2, 0, 2, 1), marks=pytest.mark.release)]
 )
-async def test_a_new_chain_through_three_heads_keeps_its_file_at_the_first_question(tmp_path: Path, order) -> None:
+async def test_a_new_chain_through_three_heads_keeps_its_file_in_the_first_search(tmp_path: Path, order) -> None:
     async with cluster(tmp_path, 3) as heads:
         names = ["node.ks", *(f"step{number}.ks" for number in range(1, len(order))), "root.img"]
         for number, (name, following) in zip(order, pairwise(names), strict=True):
@@ -207,7 +207,7 @@ async def test_a_new_chain_through_three_heads_keeps_its_file_at_the_first_quest
 
 
 @pytest.mark.release
-async def test_a_chain_that_is_too_long_for_one_question_loses_no_file(heads) -> None:
+async def test_a_chain_that_is_too_long_for_one_search_loses_no_file(heads) -> None:
     names = ["node.ks", *(f"step{number}.ks" for number in range(70)), "root.img"]
     for number, (name, following) in enumerate(pairwise(names)):
         (heads[number % 2].store / name).write_text(f"%include {URL}/{following}\n")
@@ -218,21 +218,21 @@ async def test_a_chain_that_is_too_long_for_one_question_loses_no_file(heads) ->
     assert (heads[0].store / "root.img").exists()
 
 
-async def test_a_question_gets_a_new_search_after_an_object_has_changed(heads) -> None:
+async def test_a_search_id_gets_a_new_search_after_an_object_has_changed(heads) -> None:
     one, two = heads
     one.write("gpu.img")
     (two.store / "gpu.ks").write_text(f"liveimg --url={URL}/gpu.img\n")
-    ask = partial(one.ask, "GET", "/head/files/unused", headers={QUESTION_HEADER: "same"})
+    ask = partial(one.ask, "GET", "/head/files/unused", headers={SEARCH_ID_HEADER: "same"})
     assert len((await ask())[1]["data"]) == 1
     await one.add_bootconfig("gpu", cmdline=f"inst.ks={URL}/gpu.ks")
     assert (await ask())[1]["data"] == []
 
 
-async def test_a_search_that_has_failed_is_no_answer_to_the_same_question(heads) -> None:
+async def test_a_search_that_has_failed_is_no_answer_to_the_same_search_id(heads) -> None:
     one, two = heads
     break_search(two)
     for _ in range(2):
-        _, answer = await one.ask("GET", "/head/files/unused", headers={QUESTION_HEADER: "same"})
+        _, answer = await one.ask("GET", "/head/files/unused", headers={SEARCH_ID_HEADER: "same"})
         assert [head["uid"] for head in answer["meta"]["unasked"]] == [two.uid]
 
 

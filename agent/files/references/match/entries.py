@@ -11,9 +11,7 @@ from agent.files.batches import batches
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.layout import Layout, Zone
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.read_rules import (
-    SHELL_SCRIPTS,
-)
+from agent.files.references.match.read_rules import SHELL_SCRIPTS
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.readings import fold
 from agent.files.unused_rules import is_rsync_leftover

@@ -15,9 +15,7 @@ from agent.files.references.budget import checkpoint
 from agent.files.references.match.keep_patterns import KeepPatterns
 from agent.files.references.match.layout import Layout, Zone, is_small_tree, spells_system_directory
 from agent.files.references.match.packages import is_package
-from agent.files.references.match.read_rules import (
-    is_boot_file,
-)
+from agent.files.references.match.read_rules import is_boot_file
 from agent.files.references.match.store_index import StoreIndex, parent_of
 from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
 from agent.files.wire import FileReferrer

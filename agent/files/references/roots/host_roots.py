@@ -10,9 +10,7 @@ from agent.files.references.budget import checkpoint
 from agent.files.references.graph import HOST_FILE, Source
 from agent.files.references.match.edge import Edge, Match
 from agent.files.references.match.layout import Layout
-from agent.files.references.match.read_rules import (
-    is_boot_file,
-)
+from agent.files.references.match.read_rules import is_boot_file
 from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.roots.host_files import HostEntry, HostReferences
 from agent.files.references.words.word import Scan, Word

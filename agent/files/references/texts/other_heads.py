@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from agent.base.api.wire import QUESTION_HEADER
+from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.errors import AgentError
 from agent.files.references.match.hosts import shorten_host
 from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
@@ -73,11 +73,11 @@ class OtherHeads:
         reason = "it is down" if self._status.is_gone(uid) else "it does not answer"
         return f"{reason}, so its last answer counts" if is_remembered else reason
 
-    async def ask(self, uid: str, digest: str, question: str = "") -> TextsAnswer | None:
-        """Return the answer of a head, or None. With the token of a `question`, it is from a search after that."""
-        path = READ_TEXTS.query(known=digest, fresh=bool(question)).path
-        timeout = _SEARCH_TIMEOUT if question else _TIMEOUT
-        headers = {QUESTION_HEADER: question} if question else None
+    async def ask(self, uid: str, digest: str, search_id: str = "") -> TextsAnswer | None:
+        """Return the texts of a head, or None. With a `search_id`, it first scans its store, once for each ID."""
+        path = READ_TEXTS.query(known=digest, fresh=bool(search_id)).path
+        timeout = _SEARCH_TIMEOUT if search_id else _TIMEOUT
+        headers = {SEARCH_ID_HEADER: search_id} if search_id else None
         try:
             response = await self._peers.request(
                 uid, "GET", path, timeout=timeout, headers=headers, largest=MAX_LIST_RESPONSE_BYTES
