@@ -1,1 +1,4 @@
-"""Which files are needed, and why: one graph from the objects through the text files, marked from its roots."""
+"""Which files are needed, and why: one graph from the objects through the text files, marked from its roots.
+
+`docs/developers/reference-search.md` follows an example through the modules, and defines their terms.
+"""

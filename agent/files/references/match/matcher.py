@@ -2,7 +2,7 @@
 
 A word's edges depend on the word, its place and the store, and not on other words or on earlier searches. Only a file
 or a directory that exists at a word's whole path switches the guesses off. Apart from that, a rule skips only what
-changes nothing that is kept or read. The laws in `docs/explanation/unused-files.md` rest on this.
+changes nothing that is kept or read. The laws in `tests/files/laws/README.md` rest on this.
 """
 
 from __future__ import annotations
