@@ -17,13 +17,13 @@ from agent.cluster.join.server import JoinServer
 from agent.cluster.lifecycle.manager import MembershipManager
 from agent.cluster.wire import (
     ABORT_JOIN,
-    DESCRIBE_AGENT,
     FORM_CLUSTER,
     JOIN,
     JOIN_PROGRESS,
     LEAVE,
     PLAN_RECOVERY,
     RECOVER,
+    SHOW_PEER_URL,
     JoinResult,
     LeaveResult,
     MigrationResult,
@@ -47,8 +47,8 @@ from agent.web.request.context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
 
-@Route(DESCRIBE_AGENT.described_as(data=ClusterInfo), RouteAccess.PUBLIC, parameters=("uid",))
-async def show_cluster_info(
+@Route(SHOW_PEER_URL.described_as(data=ClusterInfo), RouteAccess.PUBLIC, parameters=("uid",))
+async def show_peer_url(
     request: RequestContext,
     disks: Disks,
     etcd: MemberSupervisor | None,
@@ -185,7 +185,7 @@ def routes(
 ) -> list[Route]:
     """Return the routes of the membership. `run_id` identifies this run of the agent."""
     return [
-        show_cluster_info.bind(disks, etcd, store, identity, registry, run_id, live),
+        show_peer_url.bind(disks, etcd, store, identity, registry, run_id, live),
         show_join_info.bind(join_server),
         add_head.bind(join_server),
         join.bind(membership),

@@ -9,7 +9,7 @@ from __future__ import annotations
 from agent.base.api.endpoint import Endpoint
 
 SHOW_REPORT = Endpoint("GET", "/head/doctor")
-DESCRIBE_AGENT = Endpoint("GET", "/head/peerurl")
+SHOW_PEER_URL = Endpoint("GET", "/head/peerurl")
 LIST_HEADS = Endpoint("GET", "/heads")
 SEARCH_PROGRESS = Endpoint("GET", "/head/files/progress")
 LIST_UNUSED = Endpoint("GET", "/head/files/unused")

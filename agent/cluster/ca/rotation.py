@@ -28,7 +28,7 @@ from agent.cluster.etcd_member.vote_keeper import VoteKeeper
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lifecycle.step_log import StepLog
 from agent.cluster.state.ca_files import CaFiles
-from agent.cluster.wire import DESCRIBE_AGENT, CaState, RotationResult, Step
+from agent.cluster.wire import SHOW_PEER_URL, CaState, RotationResult, Step
 from agent.database.backups import BackupManager
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import wanted_voters
@@ -236,7 +236,7 @@ class CaRotation:
 
     async def _signs(self, uid: str, head: Head) -> bool:
         """Return whether another head signs CAs. Without that, its member would refuse this head's."""
-        path = DESCRIBE_AGENT.query(uid=self._uid).path
+        path = SHOW_PEER_URL.query(uid=self._uid).path
         try:
             answer = await self._peers.request(
                 head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT

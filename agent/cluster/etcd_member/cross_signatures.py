@@ -18,7 +18,7 @@ from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.unit import prepare_in_thread
-from agent.cluster.wire import DESCRIBE_AGENT
+from agent.cluster.wire import SHOW_PEER_URL
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
@@ -89,7 +89,7 @@ class CrossSignatures:
         if not head.url:
             return _NO_ANSWER
         await asyncio.sleep(delay)
-        path = DESCRIBE_AGENT.query(uid=self._self_uid).path
+        path = SHOW_PEER_URL.query(uid=self._self_uid).path
         try:
             answer = await self._peers.request(
                 head.url, head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT

@@ -38,7 +38,7 @@ from agent.cluster.join.protocol import (
     check_clocks,
     weigh_answer,
 )
-from agent.cluster.wire import DESCRIBE_AGENT
+from agent.cluster.wire import SHOW_PEER_URL
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.membership_state import Evidence, OwnMembership
 from agent.peers.messages import PeerResponse
@@ -112,12 +112,12 @@ class JoinClient:
         endpoint = HeadEndpoint(parameters.url, _find_ca(_decode_answer(answer, ClusterInfo, error).ca_pem, ca_sha256))
         if time is not None:
             check_clocks(self._clock.now(), time)
-        answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", DESCRIBE_AGENT.path)
+        answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", SHOW_PEER_URL.path)
         return _decode_answer(answer, ClusterInfo, error), endpoint
 
     async def fetch_evidence(self, endpoint: HeadEndpoint, uid: str, own: OwnMembership) -> Evidence:
         """Ask the head what it knows about this head's present membership."""
-        path = DESCRIBE_AGENT.query(uid=uid).path
+        path = SHOW_PEER_URL.query(uid=uid).path
         answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", path)
         return weigh_answer(own, answer, member_for=math.inf)  # It has just made a token, and that is a write.
 

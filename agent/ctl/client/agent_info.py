@@ -18,9 +18,9 @@ DOCTOR_TIMEOUT = 15.0
 
 def get_cluster_info(agent: AgentEndpoint, doing: Text) -> AgentSummary:
     """Return the database, the CA, the version and the `run` of the agent. Raises CliError."""
-    from agent.cluster.wire import DESCRIBE_AGENT  # `doctor` needs no msgspec.
+    from agent.cluster.wire import SHOW_PEER_URL  # `doctor` needs no msgspec.
 
-    return request(agent, DESCRIBE_AGENT, doing=doing, timeout=10.0).data
+    return request(agent, SHOW_PEER_URL, doing=doing, timeout=10.0).data
 
 
 def get_doctor_report(agent: AgentEndpoint, doing: Text) -> dict[str, Any]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from agent import __version__
-from agent.base.api.basic_endpoints import DESCRIBE_AGENT
+from agent.base.api.basic_endpoints import SHOW_PEER_URL
 from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
@@ -45,7 +45,7 @@ def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
 def _request_version(agent: AgentEndpoint) -> str | None:
     """Return the version of the agent, or None if it does not report it."""
     try:
-        data = request(agent, DESCRIBE_AGENT, doing="ask for the version", timeout=10.0).raw_data
+        data = request(agent, SHOW_PEER_URL, doing="ask for the version", timeout=10.0).raw_data
     except CliError:
         return None
     # Not decoded: this answer may have an unknown format, too.
