@@ -43,5 +43,5 @@ def build_api(
         *metrics_routes.routes([*metrics, partial(request_metrics, http_metrics, limits, streams)]),
     ]
     authorizer = Authorizer(live, core.members, verify_token, PeerCertificate.from_der, own_addresses, runtime.clock)
-    served = with_document(with_old_names(routes, references, core.members))
+    served = with_document(with_old_names(routes, references))
     return ApiApplication(served, authorizer, live, cluster, http_metrics, limits, streams, on_stop)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -13,10 +12,9 @@ from agent.compat import old_files
 from agent.doctor.finding import THIS_HEAD, Finding, warning
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
+from agent.tls.compat import is_shared_ca
 from agent.tls.key_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE, read_key_file
 
-_NAME = re.compile(r"CN=clusterware [0-9a-f]{32} [0-9a-f]{8}")
-"""It has the id of the cluster. A head's own CA is named `clusterware head UID ...`."""
 _EXPIRY_WARNING = timedelta(days=180)
 
 
@@ -44,11 +42,6 @@ def import_ca(state: Path) -> None:
         old_files.put_away(state, key_file)
     (state / CLIENT_CA_FILE).unlink(missing_ok=True)  # Without it, both files are written again, and without a key.
     write_atomically(key_file, ca.pem())
-
-
-def is_shared_ca(ca_pem: str | None) -> bool:
-    """Return whether the first release has made one of these CAs."""
-    return any(_NAME.fullmatch(ca.subject.rfc4514_string()) for ca in parse_cas(ca_pem or ""))
 
 
 def check_shared_ca(ca_pem: str, members: ClusterMembers, now: datetime) -> list[Finding]:

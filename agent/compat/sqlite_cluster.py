@@ -7,11 +7,11 @@ cluster's record lists them. A head leaves that list when it has joined and adde
 from __future__ import annotations
 
 from agent.base.text.advice import Message, ctl
-from agent.compat.shared_ca import is_shared_ca
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
 from agent.records.record_store import SQLITE, Put, RecordStore
 from agent.tls.cluster_members import ClusterMembers
+from agent.tls.compat import is_shared_ca
 
 STEPS = Message(
     "upgrade all heads. Then run on one of them `{}`, and the printed command on each other head, which "

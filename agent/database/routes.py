@@ -61,7 +61,9 @@ async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result[Cle
 @Route(CHECK_DATABASE, RouteAccess.LOCAL)
 async def check(request: RequestContext, checker: DatabaseChecker) -> Result[CheckResult]:
     """Check the database engine, every record and its references. Nothing is changed."""
-    return Result(await checker.check())
+    result = await checker.check()
+    # No such records exist, but programs for the first build of 0.2.0 read their count.
+    return Result(replace(result, records={**result.records, "tombstone": 0}))
 
 
 @Route(CLEAN_PROGRESS, RouteAccess.LOCAL)

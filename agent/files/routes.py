@@ -64,6 +64,7 @@ async def list_unused(request: RequestContext, files: FileService) -> Result[lis
     RouteAccess.KNOWN_HEAD,
     flags=("dry_run", "force"),
     parameters=(SCOPE,),
+    extra_fields={"kept": list[KeptFile]},
     audit=Audit("move", "moved", "<{files:if}{files:#unused file}|the unused files> to the trash"),
 )
 async def remove_unused(
@@ -78,6 +79,7 @@ async def remove_unused(
     REMOVE_FILES,
     RouteAccess.KNOWN_HEAD,
     flags=("dry_run", "force", "overrule", "recursive"),
+    extra_fields={"kept": list[KeptFile]},
     audit=Audit("move", "moved", f"{_FILES} to the trash"),
 )
 async def remove_named(
@@ -133,7 +135,8 @@ async def _remove(
     spared = removal.search.unlisted + sum(1 for file in removal.search.kept if filenames is not None or file.failed)
     request.record_outcome(changed=bool(removal.removed) and not dry_run, kept=spared + len(removal.kept))
     needed = await _find_rollbacks(rollbacks, removal.removed)
-    return Result(removal.removed, meta={**meta, **needed, **(plan_meta(request) if dry_run else {})})
+    plan = plan_meta(request) if dry_run else {}
+    return Result(removal.removed, meta={**meta, **needed, **plan}, extra_fields={"kept": meta["kept"]})
 
 
 async def _find_rollbacks(

@@ -9,6 +9,7 @@ from agent.base.api.endpoint import Endpoint
 from agent.base.api.wire import Changed
 from agent.config import LiveConfig
 from agent.config.values import duration
+from agent.heads import compat
 from agent.heads.service import HeadService
 from agent.heads.wire import (
     BEGIN_MAINTENANCE,
@@ -31,7 +32,8 @@ from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
-HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.
+_HEAD = compat.extend_response_type(HEADS.response_type)
+_HEADS_BY_UID: Any = dict[str, _HEAD]  # type: ignore[valid-type]  # The schema makes this type.
 _WITNESS_FIELDS = ("description", "state", "url", "joined", "ca_pem")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
 NEW_HEAD = "<{forwarded_to:if}a head|{head_uid:uid}>"
@@ -39,15 +41,15 @@ NEW_HEAD = "<{forwarded_to:if}a head|{head_uid:uid}>"
 _CHANGE_AUDIT = Audit("change", "changed", "the record of {head_uid}")
 
 
-@Route(LIST_HEADS.described_as(data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
+@Route(LIST_HEADS.described_as(data=_HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
 async def list_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """List the heads by uid, with their states."""
     data, meta = await _read_heads(heads, live)
-    return Result(data, meta=meta)
+    return Result(compat.add_deprecated_fields(data, heads.members), meta=meta)
 
 
 @Route(
-    Endpoint("POST", "/heads", str, body=HeadNew, meta=WarningsMeta),
+    Endpoint("POST", "/heads", str, body=compat.extend_body_type(HeadNew), meta=WarningsMeta),
     RouteAccess.TOKEN,
     "HeadsWrite",
     status=201,
@@ -56,12 +58,13 @@ async def list_heads(request: RequestContext, heads: HeadService, live: LiveConf
 )
 async def create_head(request: RequestContext, heads: HeadService) -> Result:
     """Register a head."""
-    record = await heads.register(await request.body(), _select_guard(request))
+    body = await request.body()
+    record = await heads.register(compat.drop_deprecated_fields(body), _select_guard(request))
     request.audit_fields["head_uid"] = record.uid
     return Result(
         record.uid,
         status=201,
-        meta=_warnings_meta(heads, record),
+        meta=_warnings_meta(*heads.warnings(record), *compat.check_peer_url(body)),
         revision=record.revision,
         headers={"Location": f"/api/v1/head/{record.uid}"},
     )
@@ -82,7 +85,7 @@ async def follow_heads(request: RequestContext, heads: HeadService, live: LiveCo
 @Route(DESCRIBE_FIELDS, RouteAccess.TOKEN, "HeadsRead")
 async def describe_heads(request: RequestContext) -> Result[dict[str, dict[str, Any]]]:
     """Describe the fields of a head."""
-    return Result(HEADS.describe_fields())
+    return Result(HEADS.describe_fields() | compat.describe_deprecated_fields())
 
 
 @Route(LIST_DOWN, RouteAccess.TOKEN, "HeadsRead")
@@ -92,15 +95,21 @@ async def list_down_heads(request: RequestContext, heads: HeadService) -> Result
 
 
 @Route(
-    SHOW_HEAD.described_as(data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead", extra_fields={"self": str}, has_etag=True
+    SHOW_HEAD.described_as(data=_HEADS_BY_UID),
+    RouteAccess.TOKEN,
+    "HeadsRead",
+    extra_fields={"self": str},
+    has_etag=True,
 )
 async def read_head(request: RequestContext, heads: HeadService) -> Result:
     """Read a head. `self` is the head that answers."""
-    return _head_result(heads, await heads.get(request.path_param("uid")))
+    return _head_result(heads, await heads.get(request.path_param("uid")), sent={})
 
 
 @Route(
-    Endpoint("PATCH", "/head/{uid}", HEADS_BY_UID, body=HEADS.patch_body_type, meta=WarningsMeta),
+    Endpoint(
+        "PATCH", "/head/{uid}", _HEADS_BY_UID, body=compat.extend_body_type(HEADS.patch_body_type), meta=WarningsMeta
+    ),
     RouteAccess.TOKEN,
     "HeadsWrite",
     extra_fields={"self": str},
@@ -113,7 +122,9 @@ async def patch_head(request: RequestContext, heads: HeadService) -> Result:
 
 
 @Route(
-    Endpoint("PUT", "/head/{uid}", HEADS_BY_UID, body=HEADS.full_body_type, meta=WarningsMeta),
+    Endpoint(
+        "PUT", "/head/{uid}", _HEADS_BY_UID, body=compat.extend_body_type(HEADS.full_body_type), meta=WarningsMeta
+    ),
     RouteAccess.TOKEN,
     "HeadsWrite",
     extra_fields={"self": str},
@@ -168,9 +179,10 @@ async def _change_head(
         is_changed = True
         _select_guard(request)(old, new)
 
-    record = await save(request.path_param("uid"), await request.body(), request.if_match, guard)
+    body = await request.body()
+    record = await save(request.path_param("uid"), compat.drop_deprecated_fields(body), request.if_match, guard)
     request.record_outcome(changed=is_changed)
-    return _head_result(heads, record)
+    return _head_result(heads, record, sent=body)
 
 
 async def _set_maintenance(request: RequestContext, heads: HeadService, seconds: float) -> Result:
@@ -184,18 +196,18 @@ def _select_guard(request: RequestContext) -> Guard:
     return check_identity_unchanged if request.caller.local and not request.caller.has_root_rights else allow_change
 
 
-def _head_result(heads: HeadService, record: Record) -> Result:
+def _head_result(heads: HeadService, record: Record, sent: Body) -> Result:
+    head = heads.view(record)
     return Result(
-        {record.uid: heads.view(record)},
+        compat.add_deprecated_fields({record.uid: head}, heads.members),
         extra_fields={"self": heads.self_uid},
-        meta=_warnings_meta(heads, record),
+        meta=_warnings_meta(*heads.warnings(record), *compat.check_peer_url(sent, head["peer_url"])),
         revision=record.revision,
     )
 
 
-def _warnings_meta(heads: HeadService, record: Record) -> dict[str, Any] | None:
-    warnings = heads.warnings(record)
-    return {"warnings": warnings} if warnings else None
+def _warnings_meta(*warnings: str) -> WarningsMeta | None:
+    return WarningsMeta(warnings=list(warnings)) if warnings else None
 
 
 def cluster_view_meta(view: ClusterView) -> dict[str, Any]:

@@ -53,7 +53,7 @@ async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSe
         await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
         heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
         async with (
-            served(tmp_path / "socket", agent_routes(heads=heads, members=lambda: registry.members)),
+            served(tmp_path / "socket", agent_routes(heads=heads)),
             client(tmp_path / "socket") as session,
         ):
             yield session

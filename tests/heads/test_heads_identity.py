@@ -59,7 +59,7 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
     await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
     heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
     path = tmp_path / "socket"
-    routes = agent_routes(heads=heads, members=lambda: registry.members, join_server=None)
+    routes = agent_routes(heads=heads, join_server=None)
     async with (
         served(path, routes, authorizer=authorizer),
         client(path) as session,

@@ -45,7 +45,7 @@ async def http(tmp_path: Path, clock: StillClock) -> AsyncIterator[aiohttp.Clien
     heads = HeadService(store, registry, clock, watch, LiveConfig(Config()), make_lock(store))
     await heads.register({"uid": PEER, "ssh_public": pair("ed25519", 1).public})
     path = tmp_path / "socket"
-    async with served(path, agent_routes(heads=heads, members=lambda: registry.members)), client(path) as session:
+    async with served(path, agent_routes(heads=heads)), client(path) as session:
         yield session
 
 

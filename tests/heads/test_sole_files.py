@@ -52,9 +52,7 @@ async def http(heads: ThreeStores, tmp_path: Path) -> AsyncIterator[aiohttp.Clie
     await registry.load()
     live, find = heads.files[ONE].live, heads.surveyor[ONE].sole_files
     service = HeadService(store, registry, heads.clock, view, live, make_lock(store))
-    routes = agent_routes(
-        heads=service, find_sole_files=find, members=lambda: registry.members, membership=SimpleNamespace(leave=leave)
-    )
+    routes = agent_routes(heads=service, find_sole_files=find, membership=SimpleNamespace(leave=leave))
     async with served(tmp_path / "s", routes), client(tmp_path / "s") as session:
         yield session
 

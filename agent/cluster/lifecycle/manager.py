@@ -272,8 +272,8 @@ class MembershipManager:
     async def leave(self) -> LeaveResult:
         """Leave the cluster, and continue alone with a copy of the records.
 
-        Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed. Raises TimedOut if the
-        other heads do not do their part. Then the leave continues.
+        Raises Conflict (`alone`, `never-joined`, `quorum`, `busy`) or Unavailable. Then nothing has changed. Raises
+        TimedOut if the other heads do not do their part. Then the leave continues.
         """
         with self._changes.claim("leave") as change:
             async with self._backups.exclusive("leave the cluster"):
@@ -286,7 +286,14 @@ class MembershipManager:
     async def _prepare_leave(self, steps: StepLog) -> tuple[MembershipDirectory, RecordSource]:
         is_member = await self._ask_state() is not MembershipState.REMOVED
         if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
-            raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
+            if len(self._registry.members.heads) < 2:
+                raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
+            reason = Message(
+                "cannot leave: this head shares no database with the other heads in its list. Remove them with "
+                "`heads evict`. To list them: {}",
+                ctl("heads"),
+            )
+            raise Conflict(reason, code="never-joined")
         if is_member:
             await self._checks.check_leave()
         with steps.record("back up the database"):

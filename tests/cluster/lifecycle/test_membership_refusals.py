@@ -173,11 +173,13 @@ async def test_a_head_does_not_leave_while_its_database_has_a_problem(member: Me
         await member.manager.leave()
 
 
-@pytest.mark.parametrize(("engine", "heads"), [(ETCD, [ME]), (SQLITE, [ME, PEER])])
-async def test_a_head_that_shares_no_database_cannot_leave(tmp_path: Path, engine: str, heads: list[str]) -> None:
+@pytest.mark.parametrize(("engine", "heads", "code"), [(ETCD, [ME], "alone"), (SQLITE, [ME, PEER], "never-joined")])
+async def test_a_head_that_shares_no_database_cannot_leave(
+    tmp_path: Path, engine: str, heads: list[str], code: str
+) -> None:
     member = Member(tmp_path, engine)
     await member.load(*heads)
-    assert await member.refusal(member.manager.leave()) == "alone"
+    assert await member.refusal(member.manager.leave()) == code
 
 
 async def test_a_head_that_leaves_has_a_backup_and_no_valid_tokens(member: Member) -> None:

@@ -59,7 +59,7 @@ def agent_routes(**objects: object) -> list[Route]:
     for name in _MODULES:
         make = import_module(f"agent.{name}").routes
         routes += make(*(objects.get(parameter) for parameter in signature(make).parameters))
-    return with_document(with_old_names(routes, objects.get("references"), objects.get("members")))
+    return with_document(with_old_names(routes, objects.get("references")))
 
 
 ROUTES = agent_routes()
