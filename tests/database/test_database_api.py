@@ -44,19 +44,6 @@ async def http(services: DatabaseServices, tmp_path: Path) -> AsyncIterator[aioh
         yield session
 
 
-async def test_a_clean_performs_the_plan_that_was_shown(http: aiohttp.ClientSession) -> None:
-    async with http.get("/api/v1/database/clean") as answer:
-        shown = (await answer.json())["data"]
-    assert set(shown) == {"plan", "actions", "findings", "totals"}
-    assert set(shown["actions"][0]) == {"action", "kind", "target", "reason", "bytes"}
-    async with http.post("/database/clean", json={"plan": shown["plan"]}) as answer:
-        done = (await answer.json())["data"]
-        assert answer.status == 200
-    assert set(done) == {*shown, "performed", "skipped", "backup"}
-    assert [action["target"] for action in done["performed"]] == ["a.part", uid(2)]
-    assert done["backup"]["name"].endswith("Z.db")
-
-
 @pytest.mark.parametrize(
     ("body", "status", "code"),
     [

@@ -67,17 +67,6 @@ async def test_unused_files_are_listed_with_their_kind_and_reason(http: aiohttp.
     }
 
 
-async def test_a_removal_lists_removed_and_kept_files(http: aiohttp.ClientSession, files: MemoryFiles) -> None:
-    status, answer = await _ask(http, "DELETE", "unused?dry_run=1")
-    assert (status, len(answer["data"]), len(files.files)) == (200, 2, 5)
-    status, answer = await _ask(http, "DELETE", "unused")
-    assert status == 200
-    assert [row["filename"] for row in answer["data"]] == ["rescue.iso", "new.iso.part"]
-    assert answer["meta"]["kept"] == [{"filename": "open", "reason": "is in use", "size": 4096, "command": None}]
-    assert answer["meta"]["files"] == 2
-    assert set(files.files) == {"compute.squashfs", "install.iso", "open"}
-
-
 async def test_only_the_named_files_are_removed(http: aiohttp.ClientSession, files: MemoryFiles) -> None:
     body = {"filenames": ["rescue.iso", "install.iso"]}
     status, answer = await _ask(http, "POST", "remove?dry_run=1", body)
@@ -103,7 +92,8 @@ async def test_a_plan_removes_only_its_unchanged_files(http: aiohttp.ClientSessi
 
 
 async def test_a_plan_deletes_only_its_files_in_the_trash(http: aiohttp.ClientSession, files: MemoryFiles) -> None:
-    await _ask(http, "DELETE", "unused")
+    _, removed = await _ask(http, "DELETE", "unused")
+    assert [file["filename"] for file in removed["data"]] == ["rescue.iso", "new.iso.part"]
     _, shown = await _ask(http, "GET", "trash")
     assert "max_plan_bytes" in shown["meta"]
     files.put("rescue.iso")

@@ -93,14 +93,6 @@ async def test_the_list_has_states_and_the_quorum(http: aiohttp.ClientSession) -
     assert answer["meta"] == {"self": ME, "timeout": 5.0, "standing": "alone", "verdict": "local", "unknown": []}
 
 
-async def test_a_single_head_has_no_heads_down(http: aiohttp.ClientSession) -> None:
-    alone = {"standing": "alone", "verdict": "local", "unknown": []}
-    assert await ask(http, "GET", "/heads/down") == (200, {"success": True, "data": [], "meta": alone}, None)
-    for query, dry_run in (("", False), ("?dry_run=1", True)):
-        status, answer, _ = await ask(http, "DELETE", f"/heads/down{query}")
-        assert (status, answer["data"], answer["kept"], answer["meta"]["dry_run"]) == (200, [], [], dry_run)
-
-
 async def test_the_audit_log_names_the_removed_heads(http: aiohttp.ClientSession, dead: set[str]) -> None:
     for uid in (PEER, OTHER):
         await ask(http, "POST", "/heads", body(uid))

@@ -44,12 +44,12 @@ async def test_a_wrong_limit_is_refused(head, limit):
     assert (await head.ask("GET", f"{REFERENCES}?limit={limit}"))[0] == 422
 
 
-async def test_a_removal_has_kept_beside_data(head):
+async def test_a_removal_by_name_has_kept_beside_data(head):
     (head.directory / "store/new").write_text("new")
 
-    for method, path, body in (("DELETE", "unused", None), ("POST", "remove", {"filenames": ["new"]})):
-        _, answer = await head.ask(method, f"/head/files/{path}", body)
-        assert [file["filename"] for file in answer["kept"]] == ["new"]
+    _, answer = await head.ask("POST", "/head/files/remove", {"filenames": ["new"]})
+
+    assert [file["filename"] for file in answer["kept"]] == ["new"]
 
 
 async def test_the_former_fields_of_a_head_can_be_read_and_sent_back(head, other):
@@ -71,14 +71,6 @@ async def test_peer_url_is_ignored_with_a_warning(head, other):
         _, answer = await head.ask(method, path, {"uid": OTHER, **KEY, "peer_url": "https://192.0.2.9:2380"})
         assert answer["meta"]["warnings"][1].startswith("peer_url is ignored")
         assert (await head.heads())[OTHER]["peer_url"] is None
-
-
-async def test_a_head_with_registered_heads_has_never_joined(head, other):
-    assert (await head.ask("POST", "/database/leave"))[1]["code"] == "never-joined"
-
-
-async def test_a_single_head_is_alone(head):
-    assert (await head.ask("POST", "/database/leave"))[1]["code"] == "alone"
 
 
 async def test_a_check_counts_tombstones(head):

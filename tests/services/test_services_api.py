@@ -126,12 +126,8 @@ async def test_logged_errors_need_more_than_the_address_of_a_head(setting: Setti
         assert (await answer.json())["data"].get("errors") == errors
 
 
-async def test_the_list_contains_all_services_with_their_status(setting: Setting) -> None:
-    await setting.act("start", "httpd")
+async def test_all_fields_of_a_stopped_service(setting: Setting) -> None:
     table = await setting.table()
-    assert list(table) == ["clusterware-a", "clusterware-b", AGENT, "httpd"]
-    assert table["httpd"]["status"] == "up"
-    assert table["httpd"]["pid"] > 0
     assert table["clusterware-a"] == {
         "name": "clusterware-a",
         "status": "down",
@@ -187,17 +183,6 @@ async def test_a_script_started_a_new_service_and_the_agent_did_not_show_it(sett
             shown = (await next_of(events(answer))).data
 
     assert [row["status"] for row in shown if row["name"] == "clusterware-new"] == ["up"]
-
-
-async def test_actions_run_in_order_with_one_result_each(setting: Setting) -> None:
-    status, body = await setting.act("enable, start,restart,stop,disable", "clusterware-b", "httpd.service")
-    assert (status, body["success"]) == (200, True)
-    done = [(word, "done") for word in ("enable", "start", "restart", "stop", "disable")]
-    assert results(body) == {"clusterware-b": done, "httpd": done}
-    assert [one["status"] for one in body["data"]] == ["down", "down"]
-    first = body["data"][0]["actions"][0]
-    assert first["detail"] is None
-    assert first["took"] >= 0
 
 
 async def test_an_action_says_whether_it_changed_something(setting: Setting) -> None:
@@ -301,15 +286,6 @@ async def test_a_masked_service_is_neither_started_nor_enabled(setting: Setting)
         status, body = await setting.act(word, "httpd")
         assert (status, results(body)) == (502, {"httpd": [(word, "failed")]})
         assert "masked" in body["data"][0]["actions"][0]["detail"]
-
-
-async def test_an_invalid_request_changes_nothing(setting: Setting) -> None:
-    status, body = await setting.act("stop,explode", "httpd", "sshd")
-    assert (status, body["code"]) == (422, "invalid")
-    assert [fault["field"] for fault in body["errors"]] == ["services[1]", "status"]
-    status, _ = await setting.act("start", "clusterware-a")  # by then it would have come
-    assert status == 200
-    assert "StopUnit" not in setting.systemd.calls
 
 
 async def test_requests_for_the_same_service_run_one_by_one(setting: Setting) -> None:

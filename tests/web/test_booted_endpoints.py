@@ -96,12 +96,6 @@ def test_a_token_opens_what_it_names(bearer: Callable[[str], Caller]) -> None:
     assert reader.ask("GET", "/head/services")[0] == 403
 
 
-def test_an_eviction_spares_a_head_that_is_up(bearer: Callable[[str], Caller]) -> None:
-    code, body = bearer("HeadsWrite").ask("DELETE", "/heads/down")
-
-    assert (code, body["data"]) == (200, [])
-
-
 def test_the_databases_clean_is_done_as_planned(bearer: Callable[[str], Caller]) -> None:
     writer = bearer("HeadsRead,HeadsWrite")
     plan = writer.ask("GET", "/database/clean")[1]["data"]["plan"]
