@@ -4,7 +4,7 @@ First come the four fields of a head's record. Then each of the ten endpoints ha
 returns, what it changes, and who is refused. Most requests go over TLS to a whole agent in this process.
 
 docs/reference/head-node-endpoints.md has all fields and errors, and where the agent differs from the specification.
-docs/reference/architecture.md names the handlers. The folders beside this file test the corner cases.
+docs/developers/architecture.md names the handlers. The folders beside this file test the corner cases.
 """
 
 import pytest

@@ -1,4 +1,4 @@
-"""The table in docs/reference/architecture.md leads from each endpoint of the specification to its handler."""
+"""The table in docs/developers/architecture.md leads from each endpoint of the specification to its handler."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ROW = re.compile(r"^\| `([A-Z]+) (/\S+)` \| `(\S+)\.py:(\w+)` \|$", re.MULTILIN
 
 
 def test_each_endpoint_leads_to_its_handler():
-    rows = _ROW.findall((ROOT / "docs/reference/architecture.md").read_text())
+    rows = _ROW.findall((ROOT / "docs/developers/architecture.md").read_text())
     assert [row[:2] for row in rows] == [(method, path) for path in SPECIFIED for method in SPECIFIED[path]]
     for method, path, file, name in rows:
         module = file.replace("/", ".")

@@ -1,4 +1,4 @@
-"""The table in docs/reference/architecture.md has the background jobs of the code."""
+"""The table in docs/developers/architecture.md has the background jobs of the code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _NAME = re.compile(rf'(?:(?:{_STARTS})\(\s*|^(?:\w+_)?JOB = )"([^"]+)"', re.MULT
 
 def test_table_has_the_jobs_of_the_code():
     in_code = {name for path in (ROOT / "agent").rglob("*.py") for name in _NAME.findall(path.read_text())}
-    page = (ROOT / "docs/reference/architecture.md").read_text()
+    page = (ROOT / "docs/developers/architecture.md").read_text()
     section = page.partition("## Background jobs")[2].partition("\n## ")[0]
     first_cells = re.findall(r"^\| (.+?) \|", section, re.MULTILINE)
     assert set(re.findall(r"`(.+?)`", " ".join(first_cells))) == in_code
