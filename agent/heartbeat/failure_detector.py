@@ -285,7 +285,9 @@ class FailureDetector:
 
     def _observer_state(self, now: float) -> ObserverState:
         heads = self._members.heads if self._members is not None else {}
-        before, self.quorum_state = self.quorum_state, quorum_state(len(heads), can_write=self._can_write())
+        before = self.quorum_state
+        # A head that has read its own removal is not among `heads`, and is not alone for that.
+        self.quorum_state = quorum_state(1 + len(self.peers), can_write=self._can_write())
         if before is QuorumState.MINORITY and self.quorum_state is not QuorumState.MINORITY:
             self._observing_since = now
         # Without a quorum, a head in a cluster of two still reports the other one as down. It cannot act on that.

@@ -22,7 +22,7 @@ from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.any_input import for_any
 from tests.support.fakes.clock import StillClock
-from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
 from tests.support.fakes.peers import MemoryPeers
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
@@ -141,6 +141,17 @@ def test_a_removed_head_does_not_call_the_other_of_two_down() -> None:
     observer.is_removed = True
     observer.wait(20)
     assert observer[PEER] is UNKNOWN
+
+
+def test_a_head_that_has_read_its_own_removal_is_not_alone() -> None:
+    """Its records list only the other head."""
+    observer = Observer(PEER)
+    observer.wait(3, PEER)
+    observer.roster.now = ClusterMembers(CLUSTER, ME, {PEER: head()}, {}, 2, frozenset())
+    observer.can_write = False
+    observer.is_removed = True
+    observer.wait(20)
+    assert (observer[PEER], observer.view().quorum_state) == (UNKNOWN, QuorumState.MINORITY)
 
 
 def test_a_head_that_another_one_hears_is_up(three: Observer) -> None:
