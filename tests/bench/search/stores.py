@@ -124,7 +124,8 @@ def add_software_roots(site: Site, scale: float, software: Path) -> None:
     """Add booted roots with a copy of `software` each, and unused files with names that its sources mention."""
     _root(site, scale)
     for number in _numbers(scale):
-        _copy_tree(site, software, f"chroots/role{number}/opt", scale)
+        # Always whole: a sample lacks the files by which the agent recognizes software, such as bin/python3.13.
+        _copy_tree(site, software, f"chroots/role{number}/opt", scale=1)
         driver = site.write(f"media/driver{number}.run")
         site.write(f"chroots/role{number}/usr/local/sbin/firstboot", f"wget {URL}/{driver}\n")
     for name in ("archive/2019.tar", "backup/head.tar", "chroots/retired/rootfs.img", "media/old.iso"):
