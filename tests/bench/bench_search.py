@@ -25,7 +25,7 @@ from tests.bench.search.large_requests import REQUESTS
 from tests.bench.search.site import Site
 from tests.bench.search.stores import REQUEST_STORES, STORES, add_common_files
 from tests.bench.sizes import IS_TINY, rounds
-from tests.support.agents.daemon import PROGRAM, ROOT, Daemon, configure, started
+from tests.support.agents.daemon import ROOT, Daemon, configure, started_from_tree
 
 ROUNDS = rounds(3)
 BASELINE = r"""find "$0" -type f -mmin +0.01 -printf '%P\n' | sort | comm -23 - "$1" """
@@ -146,8 +146,7 @@ def measure_store(store: str, scale: float, options: argparse.Namespace) -> str:
         for name in store.split("+"):
             ALL_STORES[name](site, scale)
         config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\n")
-        # Without -P, the agent in the working directory would come first.
-        with started(config, program=("-P", *PROGRAM), PYTHONPATH=str(options.tree.resolve())) as agent:
+        with started_from_tree(config, options.tree) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
             return asyncio.run(measure_request(store, site, agent) if store in REQUESTS else measure(site, agent))
 

@@ -25,7 +25,7 @@ from tests.bench.processor_time import processor_time
 from tests.bench.search.site import BINARY, Site
 from tests.bench.search.stores import add_common_files, add_software_roots
 from tests.bench.sizes import IS_TINY
-from tests.support.agents.daemon import PROGRAM, ROOT, Daemon, configure, started
+from tests.support.agents.daemon import ROOT, Daemon, configure, started_from_tree
 
 HOUR = 3600
 TRASHED = ".trash/0001/obsolete-x7.iso"
@@ -72,7 +72,9 @@ async def measure(site: Site, agent: Daemon, idle_time: float, min_age: int) -> 
 def main() -> int:
     """Build the store, and measure a new agent on it."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--roots", type=float, default=0.25 if IS_TINY else 10, help="below 1, a part of one")
+    parser.add_argument(
+        "--roots", type=float, default=0.25 if IS_TINY else 10, help="below 1, a part of one, with all /opt"
+    )
     parser.add_argument("--idle", type=float, default=0.1 if IS_TINY else HOUR, help="seconds")
     parser.add_argument("--min-age", type=int, default=1 if IS_TINY else HOUR, help="seconds, for the idle time")
     parser.add_argument("--root", type=Path, default=ROOT / "build/debian-13", help="a real root file system")
@@ -90,7 +92,7 @@ def main() -> int:
         site.write("tftpboot/pxelinux.0")
         site.write("images/rescue.golden")
         config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\nkeep = tftpboot, *.golden\n")
-        with started(config, program=("-P", *PROGRAM), PYTHONPATH=str(options.tree.resolve())) as agent:
+        with started_from_tree(config, options.tree) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
             asyncio.run(measure(site, agent, options.idle, options.min_age))
     return 0
