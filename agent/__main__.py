@@ -66,40 +66,66 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
         if arguments.check_config or arguments.config is not CONFIG_PATH:
             parser.error("--dev makes its own configuration: leave out --config and --check-config")
         return main_dev(arguments.dev)
-    try:
-        config = load(arguments.config)
-        if arguments.check_config:
-            check_readable(arguments.config, AGENT_USER)
-            check_port_changes(config, arguments.config)
-    except ConfigError as err:
-        is_new = isinstance(err, UidMissing) and not err.is_denied
-        if is_new and arguments.check_config and arguments.quiet:
-            return os.EX_CONFIG
-        if is_new and (hint := suggest_dev(arguments.config)):
-            print_sanitized(
-                f"clusterware-head-agent: {arguments.config} does not exist, and systemd is not running: {hint}"
-            )
-        elif arguments.check_config or not _log_invalid_configuration(str(err)):
-            print_sanitized(f"clusterware-head-agent: {err}")
-        if not arguments.check_config:
-            from agent.app.failed_start import refuse_pending_connections
-
-            refuse_pending_connections(err.message)
-        return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
-        print(f"Configuration OK: {arguments.config}. This head is {config.head.uid}")
-        for warning in config.warnings:
-            print_sanitized(f"clusterware-head-agent: warning: {warning}")
-        return 0
+        return _check_config(arguments.config, quiet=arguments.quiet)
+    return _start(arguments.config, mode)
+
+
+def _check_config(path: Path, *, quiet: bool) -> int:
+    """Run --check-config. Returns the exit status."""
+    try:
+        config = load(path)
+        check_readable(path, AGENT_USER)
+        check_port_changes(config, path)
+    except ConfigError as err:
+        if not (quiet and _is_new_head(err)):
+            print_sanitized(f"clusterware-head-agent: {_advise_dev(path, err) or err}")
+        return os.EX_CONFIG
+    print(f"Configuration OK: {path}. This head is {config.head.uid}")
+    for warning in config.warnings:
+        print_sanitized(f"clusterware-head-agent: warning: {warning}")
+    return 0
+
+
+def _start(config_path: Path, mode: Mode | None) -> int:
+    """Load the configuration, and run the daemon. Returns the exit status."""
+    try:
+        config = load(config_path)
+    except ConfigError as err:
+        _report_refused_start(config_path, err)
+        return os.EX_CONFIG  # systemd does not restart the unit after this status.
     startup.delay_frequent_starts()
     _prepare_process()
-    config = keep_working_ports(config, arguments.config)
-    status = _run_daemon(arguments.config, LiveConfig(config, mode or Mode()))
+    config = keep_working_ports(config, config_path)
+    status = _run_daemon(config_path, LiveConfig(config, mode or Mode()))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()
     elif journald.stderr_is_journal():
         journald.flush()
     return status
+
+
+def _report_refused_start(config_path: Path, error: ConfigError) -> None:
+    """Tell the administrator, and the clients that wait on systemd's sockets, why the daemon does not start."""
+    if advice := _advise_dev(config_path, error):
+        print_sanitized(f"clusterware-head-agent: {advice}")
+    elif not _log_invalid_configuration(str(error)):
+        print_sanitized(f"clusterware-head-agent: {error}")
+    from agent.app.failed_start import refuse_pending_connections
+
+    refuse_pending_connections(error.message)
+
+
+def _is_new_head(error: ConfigError) -> bool:
+    """Return whether the error only means that this head is not set up yet."""
+    return isinstance(error, UidMissing) and not error.is_denied
+
+
+def _advise_dev(config_path: Path, error: ConfigError) -> str | None:
+    """Return the advice to use --dev, if this machine has neither a configuration nor systemd."""
+    if _is_new_head(error) and (hint := suggest_dev(config_path)):
+        return f"{config_path} does not exist, and systemd is not running: {hint}"
+    return None
 
 
 def _prepare_process() -> None:
