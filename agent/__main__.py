@@ -132,7 +132,6 @@ def _prepare_process() -> None:
     startup.disable_core_dumps()
     sanitize_uncaught_exceptions()
     gc.disable()  # Until `_run_daemon` has imported the agent. Imports make many objects, and little garbage.
-    startup.import_libraries()
 
 
 def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None] = lambda: None) -> int:

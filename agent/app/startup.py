@@ -1,4 +1,4 @@
-"""Start of the daemon, before it loads anything else: delays a crash loop, disables core dumps, and loads libraries.
+"""Start of the daemon, before it loads anything else: delays a crash loop, and disables core dumps.
 
 systemd before version 254 cannot increase the delay between restarts (RestartSteps=). This module needs only the
 standard library, because a crash may happen while the agent loads.
@@ -12,7 +12,6 @@ import os
 import sys
 import time
 from collections.abc import Sequence
-from importlib import import_module
 from pathlib import Path
 
 from agent.log import journald
@@ -52,27 +51,6 @@ def clear_start_history() -> None:
     if (path := _history_path()) is not None:
         with contextlib.suppress(OSError):
             path.unlink()
-
-
-def import_libraries() -> None:
-    """Import aiohttp and structlog without two parts that the daemon never uses. They take a fifth of its start.
-
-    aiohttp reads the system's CAs twice for its default contexts. Here these trust nobody: each connection of the agent
-    brings its own context. structlog imports rich, which is installed for cw-headctl.
-    """
-    former = {name: os.environ.get(name) for name in ("SSL_CERT_FILE", "SSL_CERT_DIR")}
-    os.environ.update(dict.fromkeys(former, os.devnull))
-    sys.modules["rich"] = None  # type: ignore[assignment]  # So its import fails.
-    try:
-        import_module("aiohttp")
-        import_module("structlog")
-    finally:
-        del sys.modules["rich"]
-        for name, value in former.items():
-            if value is None:
-                del os.environ[name]
-            else:
-                os.environ[name] = value
 
 
 def disable_core_dumps() -> None:

@@ -1,15 +1,14 @@
-"""The starts of an agent that crashes are delayed, and a start loads only what the agent uses."""
+"""The starts of an agent that crashes are delayed, and a start leaves the defaults of the libraries alone."""
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
+from pathlib import Path
 
 import pytest
 
 from agent.app.startup import MAX_DELAY, START_WINDOW, UNDELAYED_STARTS, start_delay
-from tests.support.agents.daemon import ROOT
+from tests.support.agents.daemon import configure, started
+from tests.support.keys.pki import authority
 
 pytestmark = pytest.mark.release
 
@@ -29,15 +28,18 @@ def test_old_starts_do_not_count() -> None:
     assert start_delay([5000.0] * 20, now=100.0) == 0
 
 
-def test_the_libraries_load_without_rich_and_the_cas_of_the_system() -> None:
+def test_the_default_context_of_aiohttp_trusts_the_cas_of_the_system(tmp_path: Path) -> None:
     program = """
-import os, sys
-from agent.app.startup import import_libraries
-before = dict(os.environ)
-import_libraries()
-import aiohttp.connector, agent.app.daemon
-print(aiohttp.connector._SSL_CONTEXT_VERIFIED.cert_store_stats()["x509"], "rich" in sys.modules, os.environ == before)
+import sys
+from agent.__main__ import main
+from agent.config.mode import Mode, SystemdAccess
+main(mode=Mode(systemd=SystemdAccess.NONE))
+from aiohttp.connector import _SSL_CONTEXT_VERIFIED
+print("trusted CAs:", len(_SSL_CONTEXT_VERIFIED.get_ca_certs()), file=sys.stderr)
 """
-    environment = {**os.environ, "SSL_CERT_FILE": "/etc/ssl/certs/ca-certificates.crt"}
-    output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, env=environment, text=True)
-    assert output.split() == ["0", "False", "True"]
+    system_cas = tmp_path / "ca-certificates.crt"
+    system_cas.write_text(authority("system").pem)
+    with started(configure(tmp_path), program=("-c", program), SSL_CERT_FILE=str(system_cas)) as daemon:
+        assert daemon.heard() == {"READY": "1"}, daemon.log
+        _, log = daemon.stop()
+    assert "trusted CAs: 1\n" in log

@@ -7,14 +7,12 @@ import signal
 from pathlib import Path
 
 from agent.__main__ import main
-from agent.app import startup
 from agent.config.mode import Mode, SystemdAccess
 
 _PR_SET_PDEATHSIG = 1
 
 if __name__ == "__main__":
     del os.environ["NOTIFY_SOCKET"]  # Nobody reads it, so it would fill up.
-    startup.import_libraries()
     importlib.import_module("agent.app.daemon")
     while child := os.fork():
         os.waitpid(child, 0)
