@@ -20,8 +20,8 @@ _CLUSTER_ONLY_FIELDS = ("peer_url", "evicted", "witness")
 def select_standalone_records(records: Sequence[Record], self_uid: str, cluster: dict[str, Any]) -> list[Record]:
     """Return the records that a head keeps alone: its own, the objects, and their releases.
 
-    `cluster` is the body of the new cluster's record. None gets the revision 0, as those from a join have: a
-    compare-and-set takes that for a missing record.
+    `cluster` is the body of the new cluster's record. That record and this head's get a revision of at least 1,
+    because a compare-and-set treats 0 as missing. The records from a join have the revision 0.
     """
     kept = [Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 1, cluster)]
     for record in records:

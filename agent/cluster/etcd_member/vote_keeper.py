@@ -78,6 +78,7 @@ class VoteKeeper:
     def _is_vote_due(self, listed: Sequence[ListedMember]) -> bool:
         if not listed:
             return True
-        voters, learners = ([one.name for one in listed if one.learner == learner] for learner in (False, True))
+        voters = [member.name for member in listed if not member.learner]
+        learners = [member.name for member in listed if member.learner]
         down = self._cluster_view().heads_in_state(HeadState.DOWN)
         return is_vote_due(self._uid, self._registry.members.heads, voters, learners, down)

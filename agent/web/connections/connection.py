@@ -21,7 +21,7 @@ LINGERING_TIME = 120.0
 """Seconds for which the rest of a refused body is read and dropped.
 
 Many clients send their whole body before they read. If the connection closed earlier, they would never see the answer.
-The connection of an unauthenticated client still ends after `connection_limits.TIMEOUT`.
+The connection of an unauthenticated client still ends after `limits.TIMEOUT`.
 """
 LINGERING_TIMEOUT = 5.0
 """Seconds without a byte of a refused body after which its connection is closed."""
