@@ -56,7 +56,7 @@ async def heads_in(state, directory):
             await head.etcd.end(signal.SIGKILL)
         if state == "removed":
             await heads[1].data("DELETE", f"/head/{own.uid}")
-            await wait_for(lambda: own.agent.database.etcd.is_shut_out, seconds=LONG)
+            await wait_for(lambda: own.agent.database.etcd.eviction.is_shut_out, seconds=LONG)
             await wait_for(lambda: own.state_of(heads[1]) == "unknown", seconds=LONG)
         if state not in ("one head", "two of three"):
             await wait_for(lambda: not own.records.has_quorum, seconds=LONG)

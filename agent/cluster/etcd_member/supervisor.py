@@ -1,6 +1,32 @@
 """Runs this head's etcd member, and gives it up when this head leaves.
 
 Each pass looks at the present state and does the next step. So a crash at any moment only interrupts a pass.
+
+No variable holds the state. A pass derives it from etcd's list of members, the peer URL in this head's record, the
+member's name in `Membership`, and its data. The steps in capitals are those of `next_own_member_step`.
+
+    state     condition                           step                                      next state
+    absent    not listed, no current peer URL     OFFER: publish the URL, if etcd can run   offered
+    offered   not listed, URL published           WAIT until the others add a member        added
+    added     listed, but has never started       START_NEW: delete a former member's       running
+                                                  data, save the name, start etcd
+    running   listed, has data                    RUN: keep etcd up, with current settings  lost
+    lost      listed, but unusable (see below)    RETIRE: withdraw the URL                  retired
+    retired   lost, URL withdrawn                 WAIT until the others remove the member   removed, or running
+                                                                                            if it recovers
+    removed   not listed, but its name is saved   FORGET: stop etcd, clear the name         absent or offered
+
+The others can remove a listed member in any state. Of these steps, only START_NEW deletes data.
+
+A member is lost if it has no data, has been silent for `REPLACE_AFTER`, is silent and ahead of the quorum, or is a
+learner that etcd lists as a voter. Silence does not count while the list is unreadable, or the start is refused.
+
+These states of the head take precedence, in this order:
+
+    shut out   another head confirms the eviction  stop etcd, end the pass
+    no list    the list of members is unreadable   run the member if it has data, end the pass
+    no record  this head is not among the heads    WAIT while its member is listed, then STOP
+    leaving    `remove_own_member` was called      WAIT: that call withdraws the URL, and stops the removed member
 """
 
 from __future__ import annotations
@@ -24,19 +50,19 @@ from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.checks import MemberChecks
 from agent.cluster.etcd_member.cross_signatures import CrossSignatures
+from agent.cluster.etcd_member.eviction_check import EvictionCheck
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.etcd_member.peer_answers import PeerAnswers
 from agent.cluster.etcd_member.settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.cluster.etcd_member.unit import EtcdUnit, prepare_in_thread
 from agent.cluster.etcd_member.versions import MemberVersions
-from agent.cluster.join.protocol import weigh_answer
 from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
 from agent.heads.voters import wanted_voters
 from agent.peers.head_registry import REMOVED_MESSAGE, HeadRegistry
 from agent.peers.head_status import ClusterView
-from agent.peers.membership_state import Evidence, MembershipState
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
@@ -76,6 +102,7 @@ class MemberSupervisor:
 
     def __init__(
         self,
+        *,
         disks: Disks,
         config: Config,
         directory: MembershipDirectory,
@@ -101,14 +128,13 @@ class MemberSupervisor:
         self._client = client
         self._unit = unit
         self._checks = MemberChecks(disks, client, unit)
-        self._peer_files = peer_files
         self._signatures = CrossSignatures(disks, self._uid, directory.path / "signatures.json", peer_files, peers)
         self._identity = identity
         self._registry = registry
         self._store = store
         self._clock = clock
-        self._started_at = clock.monotonic()
-        """A join ends with a restart of the agent, so it was before this."""
+        self.answers = PeerAnswers(registry, self._signatures, peer_files)
+        self.eviction = EvictionCheck(registry, store, self._signatures, clock)
         self._gives_up_member = False
         self._silence: ObservedDuration | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
@@ -117,13 +143,12 @@ class MemberSupervisor:
         self._refusal: str | None = None
         """Why the unit has refused the last start."""
         self._next_start = 0.0
-        self._next_version_check = self._rest_until = 0.0
+        self._next_version_check = 0.0
+        self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, registry, store, clock
         )
         registry.on_change(lambda _members: self._on_heads_changed())
-
-    # --- Requests of other heads ---
 
     @property
     def peer_url(self) -> str | None:
@@ -132,32 +157,12 @@ class MemberSupervisor:
 
     @property
     def accepted_by(self) -> Sequence[str]:
-        """The heads whose members accept this head's member."""
-        return sorted(self._signatures.signers)
+        """See `PeerAnswers`."""
+        return self.answers.accepted_by
 
     def cross_sign_ca(self, uid: str) -> str | None:
-        """Sign the CA of another head. None if the cluster has no such head. Blocks. Raises Unavailable."""
-        head = self._registry.members.heads.get(uid)
-        return self._peer_files.sign(uid, head.ca_pem) if head is not None and head.ca_pem else None
-
-    # --- Requests of this head ---
-
-    async def ask_other_heads(self) -> None:
-        """Give the registry the answers of the other heads about this head's membership. Raises Unavailable."""
-        self._registry.record_evidence(await self._collect_evidence())
-
-    async def _collect_evidence(self) -> dict[str, Evidence]:
-        own = self._registry.own_membership
-        heads = self._registry.members.heads
-        member_for = self._clock.monotonic() - self._started_at
-        answers = await self._signatures.ask_all(heads, heads)
-        return {uid: weigh_answer(own, answer, member_for) for uid, answer in answers.items()}
-
-    @property
-    def is_shut_out(self) -> bool:
-        """True if this head was removed, and another head knows it. Until then, the removal may need its vote."""
-        registry = self._registry
-        return registry.state is MembershipState.REMOVED and Evidence.REMOVED in registry.evidence.values()
+        """See `PeerAnswers`."""
+        return self.answers.cross_sign_ca(uid)
 
     @property
     def data_directory(self) -> Path | None:
@@ -246,7 +251,7 @@ class MemberSupervisor:
             heads = self._registry.members.heads
         except Unavailable:
             heads = {}
-        if self.is_shut_out:  # The others would refuse every request.
+        if self.eviction.is_shut_out:  # The others would refuse every request.
             heads = {}
         self._client.endpoints.replace(preferred_urls(self._uid, self._client_url, heads, self.cluster.listed))
 
@@ -266,19 +271,12 @@ class MemberSupervisor:
         return listed
 
     async def _check_removed(self) -> None:
-        """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
-        answers = {}
-        if self._is_in_doubt():
-            answers = await self._collect_evidence()
-        self._registry.record_evidence(answers if self._is_in_doubt() else {})  # The quorum may have returned.
-        if self.is_shut_out:
+        """Stop etcd and raise Unavailable if the other heads have removed this one."""
+        await self.eviction.ask_if_in_doubt()
+        if self.eviction.is_shut_out:
             await self._unit.stop()
             self._update_endpoints()
             raise Unavailable(REMOVED_MESSAGE, code="removed")
-
-    def _is_in_doubt(self) -> bool:
-        """This head's own quorum outlasts an eviction by some seconds, so only the other heads can lift a proof."""
-        return not self._store.has_quorum or self.is_shut_out
 
     # --- This head's member ---
 
@@ -313,7 +311,7 @@ class MemberSupervisor:
                 await self._save_member_name("")
             case OwnMemberStep.OFFER:
                 if await self._can_run(listed):
-                    await self._registry.set_peer_url(self._local_member("-").peer_url)
+                    await self._registry.set_peer_url(self._local_member().peer_url)
             case OwnMemberStep.START_NEW:
                 assert own is not None
                 await self._start_new_member(listed, own)
@@ -330,7 +328,7 @@ class MemberSupervisor:
     async def _can_run(self, listed: Sequence[ListedMember]) -> bool:
         try:
             await self._unit.require_binary()
-            member = self._local_member("-")
+            member = self._local_member()
         except Unavailable as err:
             self.problem = Message("this head cannot run an etcd member: {}", err)
             return False
@@ -421,8 +419,9 @@ class MemberSupervisor:
 
     # --- Details ---
 
-    def _local_member(self, name: str = "") -> LocalMember:
-        directory = self._directory.path / "etcd" / (name or self._membership.member)
+    def _local_member(self) -> LocalMember:
+        """Describe this head's member. Only its data directory needs a saved name. Raises Unavailable."""
+        directory = self._directory.path / "etcd" / self._membership.member
         return make_local_member(self._config, self._identity(), directory)
 
     @property
@@ -435,7 +434,7 @@ class MemberSupervisor:
 
     def _possible_peer_url(self) -> str | None:
         with contextlib.suppress(Unavailable):
-            return self._local_member("-").peer_url
+            return self._local_member().peer_url
         return None
 
     def _find_own(self, listed: Sequence[ListedMember]) -> ListedMember | None:

@@ -29,7 +29,7 @@ from agent.records.sqlite.store import SqliteStore
 from agent.tls.identity import HeadIdentity
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class DatabaseManager:
     """The open database, and the operations on it that a change of the membership needs."""
 
@@ -126,7 +126,7 @@ class DatabaseManager:
         if problem := await load(with_log=False):
             return f"this head's etcd member may have newer records, but cannot be read: {problem}"
         # etcd does not start on a log in which its member was removed. It has applied all entries before that one.
-        if self.etcd is not None and self.etcd.is_shut_out:
+        if self.etcd is not None and self.etcd.eviction.is_shut_out:
             return None
         return f"the log of this head's etcd member may have newer records, but cannot be read: {log_problem}"
 
@@ -138,4 +138,4 @@ class DatabaseManager:
     async def ask_other_heads(self) -> None:
         """Bring the state of the membership up to date. With the site's etcd, this head's own records suffice."""
         if self.etcd is not None:
-            await self.etcd.ask_other_heads()
+            await self.etcd.eviction.ask_other_heads()

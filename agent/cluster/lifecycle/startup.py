@@ -100,18 +100,18 @@ async def open_membership(
         registry.on_change(lambda known: loop.remember_addresses(known.addresses_by_host))
     if client is not None and not config.etcd.endpoints:
         etcd = MemberSupervisor(
-            runtime.disks,
-            config,
-            directory,
-            membership,
-            client,
-            unit,
-            peer_files,
-            identity,
-            registry,
-            records,
-            PinnedCaClient(clock),
-            clock,
+            disks=runtime.disks,
+            config=config,
+            directory=directory,
+            membership=membership,
+            client=client,
+            unit=unit,
+            peer_files=peer_files,
+            identity=identity,
+            registry=registry,
+            store=records,
+            peers=PinnedCaClient(clock),
+            clock=clock,
         )
 
     await _load_heads(registry)  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
@@ -125,20 +125,20 @@ async def open_membership(
     if etcd is not None:
         clone_guard.watch()
     database = DatabaseManager(
-        runtime.disks,
-        config,
-        memberships,
-        directory,
-        membership,
-        records,
-        unit,
-        peer_files,
-        tls,
-        identity,
-        clock,
-        client,
-        etcd,
-        MemberCopy(runtime.disks, units, config.etcd.binary, memberships.scratch_path, clock),
+        disks=runtime.disks,
+        config=config,
+        memberships=memberships,
+        membership_directory=directory,
+        membership=membership,
+        records=records,
+        etcd_unit=unit,
+        peer_files=peer_files,
+        tls=tls,
+        identity=identity,
+        clock=clock,
+        etcd_client=client,
+        etcd=etcd,
+        member_copy=MemberCopy(runtime.disks, units, config.etcd.binary, memberships.scratch_path, clock),
     )
     return database, registry, server_tls
 

@@ -152,20 +152,20 @@ class Member(MemoryMember):
         self.has_revoked = False
         self.closings = 0
         self.supervisor = MemberSupervisor(
-            DISKS,
-            Config(head=dataclasses.replace(Config().head, uid=ME)),
-            directory,
-            Membership(ETCD, member="1"),
-            self.etcd,
-            self.unit,
-            SimpleNamespace(
+            disks=DISKS,
+            config=Config(head=dataclasses.replace(Config().head, uid=ME)),
+            directory=directory,
+            membership=Membership(ETCD, member="1"),
+            client=self.etcd,
+            unit=self.unit,
+            peer_files=SimpleNamespace(
                 is_valid_signature=lambda *_: True, write=lambda *_: self.has_revoked, sign=lambda *_: "signed"
             ),
-            lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0], url=HEADS[ME].url),
-            self.registry,
-            self.store,
-            self,
-            self.clock,
+            identity=lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0], url=HEADS[ME].url),
+            registry=self.registry,
+            store=self.store,
+            peers=self,
+            clock=self.clock,
         )
         self.changer = self.supervisor.cluster
         self.planned: list[Callable[[], Awaitable[None]]] = []
@@ -481,11 +481,11 @@ async def test_a_new_member_that_does_not_answer_is_a_problem(member: Member) ->
 
 
 async def test_an_evicted_head_gets_no_signature_and_its_member_no_request(member: Member) -> None:
-    assert member.supervisor.cross_sign_ca(PEER)
+    assert member.supervisor.answers.cross_sign_ca(PEER)
     assert member.changer.member_url(MEMBERS[PEER])
     await member.store.update(Kind.HEAD, PEER, evicted=True)
     await member.registry.load()
-    assert member.supervisor.cross_sign_ca(PEER) is None
+    assert member.supervisor.answers.cross_sign_ca(PEER) is None
     assert member.changer.member_url(MEMBERS[PEER]) is None
 
 
@@ -616,7 +616,7 @@ async def test_a_head_without_a_quorum_forwards_no_request_to_its_member(member:
 async def test_a_proof_of_removal_outweighs_a_quorum_from_seconds_ago(member):
     member.clock.move(60)
     member.answer = lambda: {"cluster": CLUSTER}
-    await member.supervisor.ask_other_heads()
+    await member.supervisor.eviction.ask_other_heads()
     with pytest.raises(Unavailable, match="was removed"):
         await member.reconcile()
     member.answer = lambda: {"cluster": CLUSTER, "signature": "signed"}

@@ -39,10 +39,11 @@ class Store(EtcdStore):
 
 
 class Member:
-    """A fake of `MemberSupervisor`, `EtcdUnit` and `MemberCopy`. A revision of None cannot be read."""
+    """A fake of `MemberSupervisor`, `EvictionCheck`, `EtcdUnit` and `MemberCopy`. A revision of None cannot be read."""
 
     def __init__(self) -> None:
         self.data_directory = DATA
+        self.eviction = self
         self.is_shut_out = False
         self.log_revision: int | None = 7
         self.file_revision: int | None = 6
