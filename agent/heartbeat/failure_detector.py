@@ -149,17 +149,17 @@ class FailureDetector:
             if peer.state is not HeadState.UP and not is_restart_pending(peer, now):
                 stopped[peer.uid] = (peer.run_id, age)
         return HeartbeatMessage(
-            self.self_uid,
-            self.run_id,
-            self._seq,
-            heard,
-            stopped,
-            stopping,
-            restarting,
-            PROTOCOL,
-            __version__,
-            restarts,
-            self.follows_crash,
+            head=self.self_uid,
+            boot=self.run_id,
+            seq=self._seq,
+            heard=heard,
+            stopped=stopped,
+            stopping=stopping,
+            restarting=restarting,
+            protocol=PROTOCOL,
+            version=__version__,
+            restarts=restarts,
+            crashed=self.follows_crash,
         )
 
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:

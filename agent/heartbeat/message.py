@@ -22,7 +22,7 @@ RunId = Annotated[str, Meta(max_length=64)]
 SequenceNumber = Annotated[int, Meta(ge=0, lt=2**53)]
 
 
-class HeartbeatMessage(Struct, frozen=True, omit_defaults=True):
+class HeartbeatMessage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A heartbeat of `head`. It has ages instead of times, because the clocks of the heads differ."""
 
     head: str
@@ -78,9 +78,9 @@ def decode(frame: bytes | str) -> HeartbeatMessage:
     except JSON_ERRORS as err:
         raise BadRequest(f"invalid heartbeat: {str(err)[:200]}") from err
     return HeartbeatMessage(
-        core.head,
-        core.boot,
-        core.seq,
+        head=core.head,
+        boot=core.boot,
+        seq=core.seq,
         stopping=core.stopping,
         restarting=core.restarting,
         protocol=core.protocol,

@@ -58,7 +58,7 @@ async def test_an_old_head_is_heard_and_gets_no_data(pair):
     async with old_connection(new, old) as (reader, writer, cipher):
         while new.state_of(old) != "up":
             count = len(new.beats)
-            writer.write(cipher.encrypt(encode(HeartbeatMessage(old.uid, "boot", count))))
+            writer.write(cipher.encrypt(encode(HeartbeatMessage(head=old.uid, boot="boot", seq=count))))
             await wait_for(lambda count=count: len(new.beats) > count)
         new.agent.heartbeats.connections.close()
         assert await reader.read() == b""
@@ -75,7 +75,7 @@ async def test_an_idle_connection_of_an_old_head_is_closed(pair):
 async def test_heartbeats_from_the_network_are_refused(pair, wrong):
     """Somebody between two heads can write into their TCP connection."""
     new, old = pair
-    frame = encode(HeartbeatMessage(old.uid, "boot", 1))
+    frame = encode(HeartbeatMessage(head=old.uid, boot="boot", seq=1))
     async with old_connection(new, old) as (_, _, former):
         former.encrypt(frame)
         recorded = former.encrypt(frame)

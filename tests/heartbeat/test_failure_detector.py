@@ -62,7 +62,7 @@ class Observer:
     def receive(self, uid: str, heard: dict[str, float] | None = None, **fields: object) -> None:
         """Receive the next heartbeat of a head."""
         self.seq[uid] += 1
-        heartbeat = HeartbeatMessage(uid, self.run_ids[uid], self.seq[uid], heard or {})
+        heartbeat = HeartbeatMessage(head=uid, boot=self.run_ids[uid], seq=self.seq[uid], heard=heard or {})
         self.detector.receive(msgspec.structs.replace(heartbeat, **fields), self.clock.monotonic())
 
     def wait(self, seconds: float, *senders: str, heard: dict[str, float] | None = None) -> None:
@@ -267,11 +267,11 @@ def test_a_late_report_of_a_stop_does_not_concern_the_next_run(three: Observer) 
 
 
 def test_old_heartbeats_prove_nothing(three: Observer) -> None:
-    old = HeartbeatMessage(OTHER, "first", three.seq[OTHER])
+    old = HeartbeatMessage(head=OTHER, boot="first", seq=three.seq[OTHER])
     three.run_ids[OTHER] = "second"
     three.receive(OTHER)
-    former_run = HeartbeatMessage(OTHER, "first", three.seq[OTHER] + 50)
-    repeated = HeartbeatMessage(OTHER, "second", three.seq[OTHER])
+    former_run = HeartbeatMessage(head=OTHER, boot="first", seq=three.seq[OTHER] + 50)
+    repeated = HeartbeatMessage(head=OTHER, boot="second", seq=three.seq[OTHER])
     for _ in range(6):
         three.wait(1, PEER)
         for heartbeat in (old, former_run, repeated):
@@ -361,7 +361,7 @@ def test_a_reload_changes_the_timeouts(three: Observer) -> None:
 
 def test_heartbeats_of_strangers_are_ignored(three: Observer) -> None:
     for uid in (UNKNOWN_UID, ME):
-        three.detector.receive(HeartbeatMessage(uid, "b", 1, {OTHER: 0.0}), three.clock.monotonic())
+        three.detector.receive(HeartbeatMessage(head=uid, boot="b", seq=1, heard={OTHER: 0.0}), three.clock.monotonic())
     assert set(three.view().statuses) == {ME, PEER, OTHER}
     assert set(three.detector.peers) == {PEER, OTHER}
 
@@ -465,13 +465,13 @@ _RUNS = st.sampled_from(["", "first", "\0", "x" * 64])
 _UIDS = st.sampled_from([ME, PEER, OTHER, UNKNOWN_UID, ""])
 _HEARTBEATS = st.builds(
     HeartbeatMessage,
-    st.sampled_from([PEER, OTHER]),
-    _RUNS,
-    st.sampled_from([0, 1, 2, 2**53 - 1]),
-    st.dictionaries(_UIDS, _AGES),
-    st.dictionaries(_UIDS, st.tuples(_RUNS, _AGES)),
-    st.booleans(),
-    st.booleans(),
+    head=st.sampled_from([PEER, OTHER]),
+    boot=_RUNS,
+    seq=st.sampled_from([0, 1, 2, 2**53 - 1]),
+    heard=st.dictionaries(_UIDS, _AGES),
+    stopped=st.dictionaries(_UIDS, st.tuples(_RUNS, _AGES)),
+    stopping=st.booleans(),
+    restarting=st.booleans(),
 )
 
 

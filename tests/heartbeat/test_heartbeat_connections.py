@@ -130,7 +130,7 @@ async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[LocalHe
     first, third = visited
     with log_lines() as lines:
         async with by_hand(first, third) as link:
-            await link.send_bytes(encode(HeartbeatMessage(third.uid, "boot", 1)))
+            await link.send_bytes(encode(HeartbeatMessage(head=third.uid, boot="boot", seq=1)))
             await remove(first, third)
             assert [line["peer"] for line in lines if line["event"] == "Heartbeat link closed"] == [third.uid]
             await ended(link)
@@ -177,7 +177,7 @@ async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[Local
     first, second = visited
     with log_lines() as lines:
         async with by_hand(first, second) as link:
-            await link.send_bytes(encode(HeartbeatMessage(uid(4), "forged", 10**6)))
+            await link.send_bytes(encode(HeartbeatMessage(head=uid(4), boot="forged", seq=10**6)))
             await ended(link)
     assert not [beat for beat in first.beats if beat.boot == "forged"]
     assert f"it sent a heartbeat of head {uid(4)}" in [line.get("reason") for line in lines]
@@ -209,7 +209,7 @@ async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[LocalH
     first.beats = Failing()
     with log_lines() as lines:
         async with by_hand(first, other) as link:
-            await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
+            await link.send_bytes(encode(HeartbeatMessage(head=other.uid, boot="boot", seq=1, stopping=True)))
             await wait_for(lambda: "Connection raised an exception" in warnings(lines))
             assert not first.agent.heartbeats.connections
             await ended(link)
@@ -219,7 +219,9 @@ async def test_heartbeats_do_not_count_as_bytes_ahead_of_a_request(visited) -> N
     first, other = visited
     async with by_hand(first, other) as link:
         for number in range(1, 11):
-            await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", number)) + b" " * (MAX_BYTES_AHEAD // 4))
+            await link.send_bytes(
+                encode(HeartbeatMessage(head=other.uid, boot="boot", seq=number)) + b" " * (MAX_BYTES_AHEAD // 4)
+            )
             await wait_for(lambda number=number: beats_of(first, other) == number)
 
 
@@ -241,7 +243,7 @@ async def test_a_heartbeat_of_the_first_release_is_understood(visited) -> None:
     frame = b'{"head":"%s","boot":"b","seq":1,"heard":{},"roster":"0f3a","version":"0.2.0"}' % old.uid.encode()
     async with by_hand(first, old) as link:
         await link.send_bytes(frame)
-        await wait_for(lambda: first.beats == [HeartbeatMessage(old.uid, "b", 1, version="0.2.0")])
+        await wait_for(lambda: first.beats == [HeartbeatMessage(head=old.uid, boot="b", seq=1, version="0.2.0")])
 
 
 async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[LocalHead, LocalHead]) -> None:
@@ -257,7 +259,7 @@ async def test_a_new_connection_replaces_the_old_one(visited: tuple[LocalHead, L
     first, third = visited
     async with by_hand(first, third) as older, by_hand(first, third) as newer:
         await ended(older)
-        await newer.send_bytes(encode(HeartbeatMessage(third.uid, "newer", 1)))
+        await newer.send_bytes(encode(HeartbeatMessage(head=third.uid, boot="newer", seq=1)))
         await wait_for(lambda: any(beat.boot == "newer" for beat in first.beats))
 
 
@@ -277,7 +279,7 @@ async def test_an_idle_connection_is_closed(visited: tuple[LocalHead, LocalHead]
     first, silent = visited
     with log_lines() as lines:
         async with by_hand(first, silent) as link:
-            await link.send_bytes(encode(HeartbeatMessage(silent.uid, "boot", 1)))
+            await link.send_bytes(encode(HeartbeatMessage(head=silent.uid, boot="boot", seq=1)))
             await ended(link)
     assert "no heartbeat arrived" in [line.get("reason") for line in lines]
 

@@ -11,28 +11,37 @@ from tests.support.fakes.cluster_members import ME, OTHER, PEER
 
 def test_a_heartbeat_survives_encoding() -> None:
     beat = HeartbeatMessage(
-        ME, "boot", 7, {PEER: 0.25}, {OTHER: ("b", 3.0)}, stopping=True, restarting=True, version="1"
+        head=ME,
+        boot="boot",
+        seq=7,
+        heard={PEER: 0.25},
+        stopped={OTHER: ("b", 3.0)},
+        stopping=True,
+        restarting=True,
+        version="1",
     )
     assert decode(encode(beat)) == beat
 
 
 def test_unknown_fields_are_ignored() -> None:
-    assert decode(b'{"head":"h","boot":"b","seq":1,"mood":"good"}') == HeartbeatMessage("h", "b", 1)
+    assert decode(b'{"head":"h","boot":"b","seq":1,"mood":"good"}') == HeartbeatMessage(head="h", boot="b", seq=1)
 
 
 def test_the_default_protocol_is_1() -> None:
-    assert b"protocol" not in encode(HeartbeatMessage("h", "b", 1, protocol=1))
+    assert b"protocol" not in encode(HeartbeatMessage(head="h", boot="b", seq=1, protocol=1))
     assert decode(b'{"head":"h","boot":"b","seq":1}').protocol == 1
 
 
 def test_the_core_fields_of_a_newer_protocol_are_decoded() -> None:
     frame = b'{"head":"h","boot":"b","seq":7,"stopping":true,"restarting":true,"protocol":2,"version":"9","heard":[1]}'
-    assert decode(frame) == HeartbeatMessage("h", "b", 7, stopping=True, restarting=True, protocol=2, version="9")
+    assert decode(frame) == HeartbeatMessage(
+        head="h", boot="b", seq=7, stopping=True, restarting=True, protocol=2, version="9"
+    )
 
 
 def test_other_fields_of_a_newer_protocol_are_ignored() -> None:
     frame = b'{"head":"h","boot":"b","seq":7,"protocol":2,"heard":{"x":1},"stopped":{"x":["b",1]}}'
-    assert decode(frame) == HeartbeatMessage("h", "b", 7, protocol=2)
+    assert decode(frame) == HeartbeatMessage(head="h", boot="b", seq=7, protocol=2)
 
 
 @pytest.mark.parametrize(

@@ -233,7 +233,7 @@ async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, pl
         room.peers.away[PEER] = "rebooting"
         await room.know(PEER)
         if plan == "stop":
-            room.heartbeat.receive(HeartbeatMessage(PEER, "run", 1, {}, {}, stopping=True))
+            room.heartbeat.receive(HeartbeatMessage(head=PEER, boot="run", seq=1, heard={}, stopped={}, stopping=True))
         else:
             until = rfc3339(room.clock.now() + timedelta(seconds=allowed))
             await room.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "maintenance": until}))
@@ -283,7 +283,7 @@ async def test_heartbeats_are_overdue_after_a_timeout_of_answers(meanwhile: str,
     assert not room.detector.are_heartbeats_overdue(PEER)
     room.clock.move(0.01)
     if meanwhile == "heartbeat":
-        room.heartbeat.receive(HeartbeatMessage(PEER, "run", 1, {}, {}))
+        room.heartbeat.receive(HeartbeatMessage(head=PEER, boot="run", seq=1, heard={}, stopped={}))
     else:
         room.detector.record_answer(PEER, has_answered=meanwhile == "answer")
     room.clock.move(room.live.config.heartbeat.timeout)

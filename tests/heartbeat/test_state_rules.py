@@ -16,7 +16,7 @@ TIMEOUTS = HeartbeatConfig(interval=1.0, suspect=3.0, timeout=5.0)
 NOW = 1000.0
 UP, SUSPECT, DOWN, UNKNOWN = HeadState.UP, HeadState.SUSPECT, HeadState.DOWN, HeadState.UNKNOWN
 ATTENTIVE = ObserverState()
-RESTARTING = HeartbeatMessage("peer", "run", 1, stopping=True, restarting=True)
+RESTARTING = HeartbeatMessage(head="peer", boot="run", seq=1, stopping=True, restarting=True)
 
 moments = st.floats(NOW - 100, NOW)
 peers = st.builds(
