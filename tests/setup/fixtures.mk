@@ -1,0 +1,95 @@
+# Downloads the programs and systems that only tests need into build/.
+# The Makefile includes this file. It defines the shared variables, and says which target needs which download.
+
+build/kernel/vmlinuz build/kernel/modules: | packages
+	$(say) 'Fetching a kernel, for stores with real images'
+	@tests/setup/fetch-kernel $(@D) $(or_leave_out)
+
+build/etcd: | packages
+	$(say) 'Fetching etcd, for tests with clusters'
+	@tests/setup/fetch-program $@ /usr/bin etcd-server $(or_leave_out)
+
+build/etcd-3.5: | packages
+	$(say) 'Fetching the etcd of Debian 13, for tests with two versions'
+	@tests/setup/fetch-package $@ trixie etcd-server /usr/bin/etcd $(or_leave_out)
+
+build/etcdctl-3.5: | packages
+	$(say) 'Fetching the etcdctl of Debian 13, which restores a database without its log'
+	@tests/setup/fetch-package $@ trixie etcd-client /usr/bin/etcdctl $(or_leave_out)
+
+build/nfs: | packages
+	$(say) 'Fetching the programs of NFS, for a store on it'
+	@tests/setup/fetch-nfs $@
+
+build/units/%: | packages
+	$(say) 'Fetching the unit files of $* from Debian 12, for tests of groups'
+	@tests/setup/fetch-package $@ bookworm $* /lib/systemd/system $(or_leave_out)
+
+software_python = python3.13-minimal libpython3.13-minimal libpython3.13-stdlib libpython3.13-testsuite libpython3.13-dev python3-pip python3-scipy
+software_gcc = libgcc-14-dev libstdc++-14-dev libc6-dev linux-libc-dev libboost1.83-dev
+software_cmake = cmake cmake-data
+software_perl = perl-base perl-modules-5.40 perl-doc
+software_go = golang-1.24-src
+build/software/%: | packages
+	$(say) 'Fetching $* from Debian 13, for the benchmark of roots with software'
+	@tests/setup/fetch-package $@ trixie '$(software_$*)' /usr
+
+build/sqlite-3.34: | packages
+	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'
+	@tests/setup/fetch-sqlite $@
+
+build/rhel-9: tests/setup/fetch-rhel-9 | build/sqlite-3.34 .venv/release
+	$(say) 'Fetching the Python and the GLib of RHEL 9'
+	@tests/setup/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
+
+build/python-%: tests/setup/fetch-python packaging/locks/dev.lock
+	$(say) 'Fetching Python $*'
+	@tests/setup/fetch-python $@ $* $(or_leave_out)
+
+build/promtool: | packages
+	$(say) 'Fetching promtool, which checks metrics and alert rules'
+	@tests/setup/fetch-program $@ /usr/bin promtool prometheus $(or_leave_out)
+
+build/nginx: | packages
+	$(say) 'Fetching nginx, from which a node boots'
+	@tests/setup/fetch-program $@ /usr/sbin nginx
+
+build/repository: tests/setup/fetch-repository | .venv/release
+	$(say) 'Fetching the packages that the manual installs'
+	@tests/setup/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
+
+build/keepalived: | packages
+	$(say) 'Fetching keepalived, for a floating address'
+	@tests/setup/fetch-repository $@ --no-install-recommends keepalived
+
+build/daemons: | release-packages
+	$(say) 'Fetching the daemons whose failures are recorded'
+	@tests/setup/fetch-repository $@ --no-install-recommends apache2 bind9 chrony dnsmasq haproxy isc-dhcp-server \
+	    default-jre-headless gunicorn keepalived mariadb-server mosquitto munge nginx openssh-server redis-server slapd \
+	    slurmctld squid tftpd-hpa tomcat10
+
+build/chronyd: | packages
+	$(say) 'Fetching chronyd, for health checks by NTP'
+	@tests/setup/fetch-program $@ /usr/sbin chrony $(or_leave_out)
+
+# Minimal installations for tests of the package. The one of Debian 12 has the packages for an upgrade to 13.
+build/debian-12 build/debian-13: tests/setup/fetch-debian packaging/deb/control.in | release-packages
+	$(say) 'Fetching a minimal Debian $(@F:debian-%=%)'
+	@tests/setup/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
+
+build/vm-debian: tests/setup/fetch-vm | release-packages
+	$(say) 'Fetching a Debian 12 with a kernel, SELinux and firewalld'
+	@tests/setup/fetch-vm $@
+
+build/debian-13-libraries: packaging/locks/dev.lock packaging/scripts/wheels | .venv/installed
+	$(say) "Fetching the tests' libraries for Python 3.13"
+	@rm -rf $@ $@.new
+	@$(pip_install) --ignore-installed --no-compile $$(packaging/scripts/wheels 3.13) --target $@.new --requirement $<
+	@mv $@.new $@
+
+# In their own environments, because these programs need other versions of some libraries.
+build/api-tools/installed build/ansible/installed build/mutation/installed: build/%/installed: packaging/locks/%.lock
+	$(say) 'Fetching the programs of $<'
+	@/usr/bin/python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
+	@touch $@
