@@ -64,7 +64,7 @@ async def show_peer_url(
     Heads ask here because they may not trust each other's CA yet, or any more.
     """
     own, uid = identity(), request.query_param("uid")
-    signature = await disks.state.run(etcd.cross_sign_ca, uid) if etcd is not None and uid else None
+    signature = await disks.state.run(etcd.answers.cross_sign_ca, uid) if etcd is not None and uid else None
     return Result(
         ClusterInfo(
             uid=own.uid,
@@ -76,7 +76,7 @@ async def show_peer_url(
             peer_url=live.config.peer_url or own.url,
             etcd_peer_url=etcd.peer_url if etcd is not None else None,
             signature=signature,
-            signed_by=tuple(etcd.accepted_by) if etcd is not None else (),
+            signed_by=tuple(etcd.answers.accepted_by) if etcd is not None else (),
             membership=await registry.report_membership(uid) if uid else None,
         )
     )

@@ -156,15 +156,6 @@ class MemberSupervisor:
         return self._possible_peer_url() if self._membership.member else None
 
     @property
-    def accepted_by(self) -> Sequence[str]:
-        """See `PeerAnswers`."""
-        return self.answers.accepted_by
-
-    def cross_sign_ca(self, uid: str) -> str | None:
-        """See `PeerAnswers`."""
-        return self.answers.cross_sign_ca(uid)
-
-    @property
     def data_directory(self) -> Path | None:
         """The data of this head's member. None without a member."""
         return self._directory.path / "etcd" / self._membership.member if self._membership.member else None

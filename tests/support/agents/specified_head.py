@@ -149,7 +149,7 @@ class SpecifiedHead(LocalHead):
     async def add_down_head(self, uid: str) -> None:
         """Register a head, hear one heartbeat from it, and let a minute pass without another."""
         await self.data("POST", "/heads", body(uid))
-        self.agent.heartbeats.service.receive(HeartbeatMessage(uid, "its run", 1))
+        self.agent.heartbeats.service.receive(HeartbeatMessage(head=uid, boot="its run", seq=1))
         for _ in range(600):  # One large step would look like a pause of this head.
             self.clock.skipped += 0.1
             self.agent.heartbeats.detector.tick()
