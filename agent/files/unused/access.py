@@ -1,7 +1,9 @@
 """Tells a removal by name how the agent gets access to a directory.
 
 Whoever may write to a directory can replace all that is below it. So no command is offered for a directory below which
-anything is kept, or may be.
+anything is kept, or may be. That includes a mount point, an exported path, and a link, hidden file or unreadable
+directory that something may need. Nor is one offered while a head's texts or a table of exports are unknown, or for a
+directory with an ACL, where chmod would only widen the mask. An ACL below an unreadable directory goes unnoticed.
 """
 
 from __future__ import annotations
