@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence
-from typing import TypedDict
+from typing import Annotated, TypedDict
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.errors import InvalidValue
@@ -20,6 +20,10 @@ from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 _MAX_PAGE = 10_000
+_PAGE_PARAMETERS = {
+    "after": "Turns `data` from objects into sorted file names, and returns those after this one.",
+    "limit": f"Turns `data` from objects into sorted file names, and returns at most so many: 1 to {_MAX_PAGE}.",
+}
 
 
 class FilenamesRequest(Struct, frozen=True, forbid_unknown_fields=True):
@@ -31,7 +35,7 @@ class FilenamesRequest(Struct, frozen=True, forbid_unknown_fields=True):
 class PageMeta(TypedDict):
     """With `after` or `limit`: the number of names in this page."""
 
-    files: int
+    files: Annotated[int, Meta(extra_json_schema={"deprecated": True})]
 
 
 def with_old_names(routes: Sequence[Route], references: References) -> list[Route]:
@@ -44,7 +48,10 @@ def with_old_names(routes: Sequence[Route], references: References) -> list[Rout
 
 
 @Route(
-    Endpoint("POST", "/head/files/references", list[str], body=FilenamesRequest), RouteAccess.KNOWN_HEAD, read_only=True
+    Endpoint("POST", "/head/files/references", list[str], body=FilenamesRequest),
+    RouteAccess.KNOWN_HEAD,
+    read_only=True,
+    is_deprecated=True,
 )
 async def filter_referenced(request: RequestContext, references: References) -> Result:
     """List which of the given files are referenced. Deprecated: use GET with `filename`."""
@@ -57,7 +64,7 @@ async def filter_referenced(request: RequestContext, references: References) -> 
 
 def _with_pages_of_names(route: Route) -> Route:
     async def handler(request: RequestContext) -> Result:
-        if not {"after", "limit"} & request.http.query.keys():
+        if not _PAGE_PARAMETERS.keys() & request.http.query.keys():
             return await route.handler(request)
         after, limit = request.query_param("after").split("/"), request.query_param("limit", str(_MAX_PAGE))
         if not (limit.isascii() and limit.isdigit() and len(limit) < 10 and 1 <= int(limit) <= _MAX_PAGE):
@@ -67,13 +74,15 @@ def _with_pages_of_names(route: Route) -> Route:
         names = ["/".join(path) for path in paths if path > tuple(after)][: int(limit)]
         return Result(names, meta=PageMeta(files=len(names)))
 
-    parameters = (*route.parameters, "after", "limit")
+    parameters = (*route.parameters, *_PAGE_PARAMETERS)
     endpoint = route.endpoint.described_as(data=list[FileReferrer | str], meta=PageMeta)
-    return dataclasses.replace(route, endpoint=endpoint, parameters=parameters, handler=handler)
+    return dataclasses.replace(
+        route, endpoint=endpoint, parameters=parameters, deprecated_parameters=_PAGE_PARAMETERS, handler=handler
+    )
 
 
 def _with_ignored_force(route: Route) -> Route:
-    return dataclasses.replace(route, flags=(*route.flags, "force"))
+    return dataclasses.replace(route, flags=(*route.flags, "force"), deprecated_parameters={"force": "Has no effect."})
 
 
 _EXTENSIONS: dict[tuple[str, str], Callable[[Route], Route]] = {

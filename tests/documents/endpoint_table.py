@@ -23,9 +23,9 @@ _OBJECT_PATH = re.compile(
 )
 """The paths that all kinds of objects have. The page explains them once."""
 _OBJECTS = """\
-Images, boot configurations and repositories have the same routes. `PATCH` changes some fields, and null
-resets one. `PUT` replaces all fields. `DELETE` leaves the files in the store. `/meta` describes the
-fields, and `/stat` a file. The other routes [upload and download](images.md#upload-and-download)."""
+Images, boot configurations and repositories have the same routes. `PUT` replaces all fields, and
+`DELETE` leaves the files in the store. `/meta` describes the fields, and `/stat` a file. The other
+routes [upload and download](images.md#upload-and-download)."""
 
 
 def tables(routes: Sequence[Route]) -> str:
@@ -33,7 +33,7 @@ def tables(routes: Sequence[Route]) -> str:
     objects = [route for route in routes if _OBJECT_PATH.fullmatch(route.path)]
     by_caller: dict[str, list[Route]] = {}
     for route in routes:
-        if route.access is not RouteAccess.OTHER_HEAD and route not in objects:
+        if route.access is not RouteAccess.OTHER_HEAD and not route.is_deprecated and route not in objects:
             by_caller.setdefault(_caller(route), []).append(route)
     sections = [_caller_section(caller, by_caller[caller]) for caller in sorted(by_caller)]
     return "\n\n".join([*sections, _objects_section(objects)])
@@ -57,8 +57,9 @@ def _objects_section(routes: Sequence[Route]) -> str:
 
 
 def _endpoint(route: Route) -> str:
-    query = "".join(f" `?{switch}=1`" for switch in route.flags)
-    query += "".join(" `?scope=cluster`" if name == SCOPE else f" `?{name}=TEXT`" for name in route.parameters)
+    values = dict.fromkeys(route.flags, "1")
+    values |= {name: "cluster" if name == SCOPE else "TEXT" for name in route.parameters}
+    query = "".join(f" `?{name}={value}`" for name, value in values.items() if name not in route.deprecated_parameters)
     return f"`{route.method} {route.path}`{query}"
 
 

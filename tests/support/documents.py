@@ -51,11 +51,17 @@ def links(document: Path) -> Iterator[Said]:
 
 def anchors(document: Path) -> set[str]:
     """Return the anchors of the headings, as GitHub creates them."""
-    found = set()
-    for heading in _HEADING.findall(_FENCE.sub("", document.read_text())):
-        bare = re.sub(r"[^\w\- ]", "", heading.replace("`", "")).strip().lower()
-        found.add(bare.replace(" ", "-"))
-    return found
+    return {_to_anchor(heading) for heading in _HEADING.findall(_FENCE.sub("", document.read_text()))}
+
+
+def read_section(document: Path, anchor: str) -> str:
+    """Return the text from the heading with this anchor to the next heading. Raises KeyError if there is none."""
+    _, *parts = _HEADING.split(_FENCE.sub("", document.read_text()))
+    return dict(zip(map(_to_anchor, parts[::2]), parts[1::2], strict=True))[anchor]
+
+
+def _to_anchor(heading: str) -> str:
+    return re.sub(r"[^\w\- ]", "", heading).strip().lower().replace(" ", "-")
 
 
 def code(document: Path) -> Iterator[Said]:

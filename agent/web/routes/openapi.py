@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from http import HTTPStatus
 from typing import Any
@@ -207,6 +207,8 @@ def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
     }
     if FILE_TYPE in route.media_types:
         operation["responses"] |= _download_responses(operation["responses"]["200"]["headers"])
+    if route.is_deprecated:
+        operation["deprecated"] = True
     if route.permission:
         operation["x-permission"] = route.permission
     if route.file_parts:
@@ -239,10 +241,17 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
             {"name": name, "in": "path", "required": True, "schema": text}
             for name in re.findall(r"\{(\w+)\}", route.path)
         ),
-        *({"name": name, "in": "query", "schema": flag} for name in route.flags),
-        *({"name": name, "in": "query", "schema": scope if name == SCOPE else text} for name in route.parameters),
+        *(_query_parameter(route, name, flag) for name in route.flags),
+        *(_query_parameter(route, name, scope if name == SCOPE else text) for name in route.parameters),
         *({"$ref": f"#/components/parameters/{name}"} for name in headers),
     ]
+
+
+def _query_parameter(route: Route, name: str, schema: Mapping[str, Any]) -> dict[str, Any]:
+    parameter: dict[str, Any] = {"name": name, "in": "query", "schema": schema}
+    if name in route.deprecated_parameters:
+        parameter |= {"deprecated": True, "description": route.deprecated_parameters[name]}
+    return parameter
 
 
 def _download_responses(common_headers: dict[str, Any]) -> dict[str, Any]:
