@@ -331,7 +331,10 @@ class UnusedMeta(Totals):
 
 
 class RemovalMeta(UnusedMeta, DeletionMeta):
-    """`refused` is the reason why the removal needs `force`, with `dry_run`."""
+    """`refused` is the reason why the removal needs `force`, with `dry_run`.
+
+    Only POST /head/files/remove returns `overruled`, `overruled_total`, `access` and `gone_total`.
+    """
 
     refused: NotRequired[str]
     above_watermark: NotRequired[bool]

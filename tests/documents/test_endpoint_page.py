@@ -7,9 +7,12 @@ import pytest
 
 from agent.web.response.error_codes import ERROR_CODES
 from tests.documents.endpoint_page import ENDPOINTS, PAGE, SECTIONS, find_unlisted, read_fields, read_rows
-from tests.support.documents import ROOT
+from tests.support.documents import ROOT, read_section
 from tests.support.web.openapi_check import document
 from tests.support.web.routes import ROUTES
+
+NEEDS_NAMES = {"meta.overruled", "meta.overruled_total", "meta.access", "meta.gone_total"}
+"""Only POST /head/files/remove returns these. DELETE /head/files/unused was released with the same schema."""
 
 
 def list_types(schema, path=""):
@@ -32,10 +35,21 @@ def test_the_fields_and_their_types_are_those_of_the_schema(endpoint):
     response = document()["paths"][path][method.lower()]["responses"]["200"]
     types = defaultdict(set)
     for field, kind in list_types(response["content"]["application/json"]["schema"]):
-        types[field].add(kind)
+        if endpoint != "DELETE /head/files/unused" or field.partition("[]")[0] not in NEEDS_NAMES:
+            types[field].add(kind)
 
     assert find_unlisted(endpoint, types) == set()
     assert read_fields(endpoint) == {field: types.get(field) for field in read_fields(endpoint)}
+
+
+def test_the_fields_of_a_removal_by_name_are_described_with_that_endpoint():
+    section = read_section(PAGE.with_name("api.md"), "removing-files-by-name")
+
+    assert set(re.findall("`(.*?)`", section)) >= NEEDS_NAMES
+
+
+def test_no_field_is_listed_as_absent():
+    assert re.findall("(?i)absent here|always absent|never returned", PAGE.read_text()) == []
 
 
 def test_a_new_field_is_noticed():

@@ -110,9 +110,11 @@ def replay(site):
 def test_each_sample_is_a_real_response_whose_fields_are_listed(site):
     sent = set()
     for heading, sample, response in replay(site):
-        assert normalize(sample.response) == normalize(response), f"{heading}: {json.dumps(response)}"
         if heading in ENDPOINTS:
             assert find_unlisted(heading, list_fields(response)) == set(), heading
+        if "only the first service" in SECTIONS[heading]:
+            response["data"] = [min(response["data"], key=lambda service: service["name"])]
+        assert normalize(sample.response) == normalize(response), f"{heading}: {json.dumps(response)}"
         sent.add(sample.command)
 
     assert sent == {sample.command for heading in SECTIONS for sample in read_samples(heading)}
