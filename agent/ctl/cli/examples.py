@@ -89,12 +89,15 @@ EXAMPLES = {
     "config check": ["cw-headctl config check --config ./head-agent.ini"],
     "config show": ["cw-headctl config show"],
     "config apply": ["sudo cw-headctl config apply"],
-    "join": ["sudo cw-headctl join https://10.0.0.1:52390 \\\n    --ca-sha256 61346ac6... --token-file ./token"],
+    "join": [
+        "sudo cw-headctl join https://10.0.0.1:52390 --token-file token --ca-sha256 \\\n"
+        "    38e9479783f9422d2d97ebc05c89c27680de1b39bb011e893c23470536b0e414"
+    ],
     "leave": ["cw-headctl leave"],
     "token": ["sudo cw-headctl token --join", "cw-headctl token ls"],
     "token make": ["sudo cw-headctl token make --permissions HeadsRead --lifespan 7d"],
     "token ls": ["cw-headctl token ls"],
-    "token revoke": ["sudo cw-headctl token revoke 5f0c2a9e"],
+    "token revoke": ["sudo cw-headctl token revoke 5f0c2a9e41d7b386"],
     "ca": ["cw-headctl ca > heads.pem"],
     "ca show": ["cw-headctl ca show --all-heads"],
     "ca rotate": ["sudo cw-headctl ca rotate"],
