@@ -17,7 +17,7 @@ from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import budget, links, walk
-from agent.files.references.match import read_rules
+from agent.files.references.match import layout
 from agent.files.references.match.rootfs_texts import MAX_SINGLED_OUT
 from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES, MAX_UNSEARCHED_FILES
@@ -130,7 +130,7 @@ LIMITS = {
     "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
     "paths that `status` follows from the boot configurations": unscanned.MAX_UNSCANNED_PATHS,
     "symbolic links that `status` resolves": links.MAX_FOLLOWED_LINKS,
-    "files in a referenced directory tree": read_rules.MAX_SMALL_TREE,
+    "files in a referenced directory tree": layout.MAX_SMALL_TREE,
     "all text files reached only through small trees, each of up to 1 MiB": (
         text_reader.MAX_SMALL_TREES_SIZE,
         text_reader.MAX_WORDS,
