@@ -90,7 +90,10 @@ class Unit:
     unmet_conditions: tuple[str, ...] = ()
     """The conditions that failed at the last start. All conditions if systemd has forgotten which."""
     stop_deadline: float = 0.0
-    """When the present step of its stop times out, in seconds since 1970. Infinite if never, 0 if not known."""
+    """When the present step of its stop times out, in seconds since 1970. Infinite if never, 0 if not known.
+
+    Each step gets TimeoutStopSec=. A daemon can ask systemd for more time, which the agent does not see.
+    """
     has_completed: bool = False
     """systemd's timestamps show that its last run ended by itself with status 0. Signals never set this."""
 

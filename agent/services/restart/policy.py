@@ -9,6 +9,7 @@ All of these conditions must hold. docs/reference/services.md lists them in the 
 5. systemd has no job for it, and the system is neither shutting down nor in rescue mode.
 6. The back-off has passed, and the agent did not restart it too often within an hour.
 7. Restarts are switched on and not paused.
+8. The head is neither in maintenance nor a witness. `RestartPauses` reports both as a pause.
 """
 
 from __future__ import annotations
@@ -113,7 +114,7 @@ def _no_restart_reason(unit: Unit, context: RestartContext, settings: ServicesCo
         return "systemd has a job for it"
     if context.system_state in _NO_RESTART_SYSTEM_STATES:
         return _NO_RESTART_SYSTEM_STATES[context.system_state]
-    # Condition 7.
+    # Conditions 7 and 8.
     if not settings.heal:
         return "restarts are switched off (services.heal)"
     return context.pause_reason
