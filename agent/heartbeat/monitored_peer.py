@@ -55,6 +55,7 @@ class MonitoredPeer:
     last_heartbeat: HeartbeatMessage | None = None
     _last_counted: float = NEVER
     _is_stop_a_restart: bool = False
+    """Kept only in memory. If all other agents restart too, a head that stays silent counts as crashed."""
     _is_stop_indirect: bool = False
     """Only other heads report that it stopped."""
     _wrongly_stopped_run_id: str = ""

@@ -2,6 +2,10 @@
 
 A head that believes in its removal stops its etcd member, and may give up its records. So it needs proof. A list
 without this head is none by itself: it may be old, belong to another cluster, or come from a snapshot.
+
+The proof is another head's record of the removal, or a head of the same cluster that has a quorum and does not list
+this one. The history in `member_changes` tells the latter from a snapshot that is older than the join, without clocks.
+If that history is full or never had the join, or the site restores its own etcd, a snapshot looks like an eviction.
 """
 
 from __future__ import annotations
