@@ -11,7 +11,11 @@ from typing import NamedTuple
 from agent.base.text.advice import Message
 
 SLOW_FSYNC = 0.4
-"""Seconds from which an fsync is slow. Up to 0.3 s, no request to etcd times out."""
+"""Seconds from which an fsync is slow. Up to 0.3 s, no request to etcd times out.
+
+With three heads, 0.8 s on the leader makes writes take seconds, and on all heads it can cost the quorum briefly. At 2 s
+on all heads, half of the writes or more fail. One follower may take 3 s without a failed write.
+"""
 MEMORY = 30.0
 """Seconds for which a slow fsync still explains a timeout. Elections and retries end later than the load."""
 
