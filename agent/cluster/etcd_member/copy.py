@@ -79,7 +79,10 @@ class _SocketClient(EtcdClient):
 
 
 class MemberCopy:
-    """The directory `scratch` is created and removed, and only the agent's user can enter it."""
+    """The directory `scratch` is created and removed, and only the agent's user can enter it.
+
+    It needs the size of the member's data, plus the 64 MB that etcd preallocates for the next segment of its log.
+    """
 
     def __init__(self, disks: Disks, units: UnitManager, binary: Path, scratch: Path, clock: Clock) -> None:
         self._disks = disks
