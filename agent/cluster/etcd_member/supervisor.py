@@ -391,7 +391,8 @@ class MemberSupervisor:
             self.problem = self._refusal
             self._silence = None  # It is not lost, and a new member would start without the unit's check.
             raise Unavailable(self._refusal, code="member-down")
-        is_late = self._silence.observe(self._clock.monotonic()) > READY_TIMEOUT
+        # `remove_own_member` runs beside the passes, and may have ended the silence during an await above.
+        is_late = self._silence is not None and self._silence.observe(self._clock.monotonic()) > READY_TIMEOUT
         self.problem = (
             Message("this head's etcd member does not answer: {}", SEE_MEMBER_JOURNAL)
             if is_late and self._store.has_quorum

@@ -303,6 +303,24 @@ async def test_the_last_head_keeps_its_member_when_it_leaves(tmp_path: Path) -> 
     assert member.unit.stops == 0
 
 
+@pytest.mark.parametrize("step", ["read_settings", "installed_version", "start_problem", "run"])
+async def test_a_leave_may_end_while_a_pass_starts_the_member(member: Member, step: str) -> None:
+    do_step = getattr(member.unit, step)
+
+    async def leave_first(*arguments):
+        member.etcd.is_down = False
+        del member.etcd.listed[ME]
+        await member.supervisor.remove_own_member()
+        return await do_step(*arguments)
+
+    setattr(member.unit, step, leave_first)
+    member.etcd.is_down = True
+    with pytest.raises(Unavailable, match="no member answers"):
+        await member.reconcile()
+    assert member.supervisor.data_directory is None
+    assert member.supervisor.problem is None
+
+
 async def test_another_heads_leader_is_removed_only_after_its_eviction(member: Member) -> None:
     assert await member.next_change(leader=PEER) is None
     await member.store.update(Kind.HEAD, PEER, evicted=True)
