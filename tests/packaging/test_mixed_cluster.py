@@ -61,13 +61,15 @@ def test_all_heads_write_and_report_only_the_versions(cluster):
 
 
 def test_the_menu_of_a_new_head_keeps_files_only_there(cluster):
-    old, new, _ = cluster.heads
+    old, new, late = cluster.heads
     files = [new.write("/srv/tftp/default", "APPEND ks=http://head/node.ks\n")]
     for head in (old, new):
         files.append(head.write("/srv/store/node.ks", "liveimg --url=http://head/menu.img\n"))
         files.append(head.write("/srv/store/menu.img", bytes(100)))
-    for head in (new, old):
-        assert "unasked" not in head.api("GET", "/head/files/unused").body["meta"]
+    without_texts = {old.uid, late.uid} if answering(old) in ("0.2.0", "0.3.0", "0.4.0") else set()
+    unasked = new.api("GET", "/head/files/unused").body["meta"].get("unasked", [])
+    assert {head["uid"] for head in unasked} == without_texts
+    assert "unasked" not in old.api("GET", "/head/files/unused").body["meta"]
     (use,) = new.api("GET", "/head/files/references?filename=menu.img").data
     assert (use["name"], use["guess"]) == ("/srv/tftp/default", True)
     assert not old.api("GET", "/head/files/references?filename=menu.img").data
