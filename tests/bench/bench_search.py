@@ -1,6 +1,8 @@
 """The cost of the search for unused files, seen from outside: a real agent, its API, and /proc.
 
 Each store gets a new agent, and each answer is checked. Times are CPU seconds. The stores are built in $TMPDIR.
+
+The goals are a later search within 6 s and 400 MiB, and a stall of less than a second.
 """
 
 from __future__ import annotations

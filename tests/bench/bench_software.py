@@ -4,6 +4,8 @@ Times are CPU seconds of a real agent. The store is built in $TMPDIR, where each
 
 The trash has a file, and `[files] keep` has a pattern. The agent's pace depends on `min_age`, and a ctime cannot be
 set, so the idle time begins only when the files are that old.
+
+The goals are 20 s for a later search, and 3 % of a core when idle.
 """
 
 from __future__ import annotations
