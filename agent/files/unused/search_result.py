@@ -176,7 +176,8 @@ class SearchTotals:
         self.seconds += search.duration
         self.failure = None
         self.skipped = search.skipped
-        self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
+        self.keep = search.keep
+        self.unmatched_keep = search.unmatched_keep
         self.unsearched = search.unsearched
         self.unmatched_unsearched = search.references.graph.unmatched_unsearched
         if search.is_partial:
