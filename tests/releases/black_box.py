@@ -27,12 +27,15 @@ _SHOW_AGENT = "import agent; print(agent.__version__, agent.__file__)"
 
 
 def pytest_load_initial_conftests() -> None:
-    """Check that a child process runs the checkout's agent, and make the tests expect its version."""
+    """Check that a child process runs the checkout's agent, and make the tests expect its version and its data."""
     output = subprocess.check_output([sys.executable, "-c", _SHOW_AGENT], text=True)
     version, path = output.strip().split(maxsplit=1)
     if Path(path).parent != _CHECKOUT / "agent":
         raise pytest.UsageError(f"the tests would run {path} instead of the agent in {_CHECKOUT}")
     agent.__version__ = version
+    if Path(agent.__file__).with_name("base").joinpath("host/installation.py").exists():
+        installation = importlib.import_module("agent.base.host.installation")
+        installation.DATA = _CHECKOUT / "agent/data"
     if not _is_worker():
         _LOG.write_text(f"Testing version {version} in {_CHECKOUT}\n")
 

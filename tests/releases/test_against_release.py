@@ -30,6 +30,10 @@ def test_version(done):
     assert done.stdout.strip() == __version__
     assert open("docs/index.md").read() == f"agent_{__version__}-1.deb"
 
+def test_package_data(done):
+    from agent.base.host.installation import DATA
+    assert (DATA / "unit").read_text() == "today"
+
 def test_schema(done):
     from tests.support.web.openapi_check import _closed
     assert _closed("published") == "published"
@@ -53,6 +57,7 @@ RELEASE = {
     "pyproject.toml": "[tool.pytest.ini_options]\ntestpaths = ['tests']\nmarkers = ['rare']",
     "agent/__init__.py": '__version__ = "1"\nSTATUS = 2',
     "agent/__main__.py": "print(1); raise SystemExit(2)",
+    "agent/base/host/installation.py": "import pathlib; DATA = pathlib.Path(__file__).parents[2] / 'data'",
     "tests/support/web/openapi_check.py": "def _closed(schema): return 'closed'",
     "tests/test_program.py": RELEASED_TESTS,
 }
@@ -60,6 +65,7 @@ TODAY = {
     "docs/index.md": "",
     "agent/__init__.py": '__version__ = "2"',
     "agent/__main__.py": "print(2); raise SystemExit(1)",
+    "agent/data/unit": "today",
     "tests/test_program.py": "",
 }
 
@@ -85,7 +91,7 @@ def run_against(checkout: Path, commit: str, **variables: str) -> subprocess.Com
 
 def test_the_black_box_tests_of_the_release_find_a_break_in_the_checkout(checkout: Path) -> None:
     done = run_against(checkout, "HEAD")
-    assert "1 failed, 2 passed, 3 deselected" in done.stdout, done
+    assert "1 failed, 3 passed, 3 deselected" in done.stdout, done
     assert done.returncode == 1
     assert "FAILED tests/test_program.py::test_status" in (checkout / "build/against-release.log").read_text()
     assert not (checkout / "tests/test_program.py").read_text()
