@@ -6,12 +6,15 @@ import json
 import signal
 from typing import Any
 
-from tests.support.booted.unit_files import UnitFiles
+from tests.support.booted.unit_files import SLEEP, UnitFiles
 from tests.support.heads import Head
 from tests.support.heads.cluster import STATE, Cluster, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 
+BOUND_SERVICE = "clusterware-bound"
 CRASHES = 3
+FAILED_PART = "part"
+GROUP = "clusterware-group"
 STOPPED_SERVICE = "clusterware-dependent"
 STUCK_FILE = "of-root/stuck.iso"
 
@@ -54,6 +57,27 @@ def stop_required_unit(head: Head) -> None:
     units.wait_finding(STOPPED_SERVICE, "systemd stopped it because required")
 
 
+def crash_bound_unit(head: Head) -> None:
+    """Kill a unit to which a service and a part of a group are bound. The part fails in its stop."""
+
+    def has_saved_both() -> bool:
+        saved = json.loads(head.path(f"{STATE}/services.json").read_text())
+        stop = saved["propagated_stops"].get(f"{BOUND_SERVICE}.service")
+        return bool(stop and stop["is_outage"] and saved["part_failures"])
+
+    binding = "BindsTo=backend.service\nAfter=backend.service"
+    units = UnitFiles(head)
+    units.add("backend", load=False)
+    units.run(GROUP, "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true")
+    units.run(FAILED_PART, f"{SLEEP}ExecStop=/bin/false", f"PartOf={GROUP}.service\n{binding}")
+    units.run(BOUND_SERVICE, unit=binding)
+    units.wait_seen_up(GROUP)
+    units.wait_seen_up(BOUND_SERVICE)
+    head.systemctl("kill", "--signal=KILL", "backend")
+    units.wait_finding(GROUP, f"{FAILED_PART} (exit-code)")
+    wait_for(has_saved_both, "the outage and the failed part to be saved", 60)
+
+
 def fail_file_operations(head: Head, trashed: str) -> None:
     """Let a removal and a restore fail, in directories where the agent cannot write."""
     head.write(f"{head.store}/{STUCK_FILE}", "content of stuck.iso").parent.chmod(0o755)
@@ -88,4 +112,5 @@ def stop_second_head(cluster: Cluster) -> str:
     cluster.settled()
     second.stop_agent()
     wait_for(lambda: json.loads(file.read_text())["first_stops"], "the stop to be saved")
+    assert json.loads(file.read_text())["downtimes"]
     return file.read_text()

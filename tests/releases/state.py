@@ -47,6 +47,8 @@ WITH_INCIDENTS = [archive for archive in ARCHIVES if "recorded_at" in expected(a
 """The archives since 0.8.0. They also have what `incidents` provokes."""
 WITH_AUTO_BACKUP = [archive for archive in ARCHIVES if "daemons" in expected(archive)]
 """The archives since 0.9.0. They also have the backup of head-agent.auto.ini, and the daemons that have run."""
+WITH_OUTAGE = [archive for archive in ARCHIVES if "failed_parts" in expected(archive)]
+"""The archives since 0.11.0. They also have a failed part of a group, and a service whose bound unit has crashed."""
 
 
 def archive_id(archive):
@@ -92,6 +94,7 @@ def write_state(commit: str, directory: Path) -> None:
         made["ignored"] = _ignore(head)
         incidents.crash_agent(head)
         incidents.stop_required_unit(head)
+        incidents.crash_bound_unit(head)
         incidents.fail_file_operations(head, "trashed.iso")
         _save(head, directory / "single.tar.gz", made)
         head.run("cw-headctl", "token", "--join")
@@ -195,6 +198,7 @@ def _save(head: Head, archive: Path, made: dict) -> None:
     findings = [finding for finding in head.api("GET", "/head/doctor").data["findings"] if finding["id"]]
     transient = [one for one in findings if one["cause"] in _TRANSIENT_CAUSES or one["check"] == "services"]
     backups = head.api("GET", "/database/backups").data
+    services = json.loads(head.path(f"{STATE}/services.json").read_text())
     found = {
         **made,
         "uid": head.uid,
@@ -205,7 +209,8 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "served": served(head),
         "findings": sorted(finding["id"] for finding in findings if finding not in transient),
         "transient_findings": transient,
-        "daemons": json.loads(head.path(f"{STATE}/services.json").read_text())["daemons"],
+        "daemons": services["daemons"],
+        "failed_parts": services["part_failures"],
         "recorded_at": datetime.now(UTC).isoformat(),
         "failed_files": incidents.wait_for_finding(head, "file-operation-failed")["items"],
         "records": {kind: head.api("GET", f"/{kind}").data for kind in (*KINDS, "heads")},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 
@@ -17,10 +17,21 @@ from agent.services import saved_state
 from agent.services.restart.propagated_stops import PropagatedStops
 from agent.systemd.units import Unit
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.releases.incidents import CRASHES, STOPPED_SERVICE
-from tests.releases.state import RELEASES, WITH_AUTO_BACKUP, WITH_INCIDENTS, archive_id, expected, unpack_state
+from tests.releases.incidents import BOUND_SERVICE, CRASHES, FAILED_PART, GROUP, STOPPED_SERVICE
+from tests.releases.state import (
+    RELEASES,
+    WITH_AUTO_BACKUP,
+    WITH_INCIDENTS,
+    WITH_OUTAGE,
+    archive_id,
+    expected,
+    unpack_state,
+)
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
+
+LOST_HEADS = sorted(RELEASES.glob("*/state/lost-heads.json"))
+WITH_DOWNTIMES = [saved for saved in LOST_HEADS if "downtimes" in json.loads(saved.read_text())]
 
 
 @pytest.fixture(params=WITH_INCIDENTS, ids=archive_id)
@@ -38,6 +49,8 @@ def clock(archive):
 def test_the_release_that_introduced_this_state_has_recorded_it():
     assert {"c15d7057-single", "c15d7057-etcd"} <= set(map(archive_id, WITH_INCIDENTS))
     assert {"782cbaba-single", "782cbaba-etcd"} <= set(map(archive_id, WITH_AUTO_BACKUP))
+    assert {"22de2b27-single", "22de2b27-etcd"} <= set(map(archive_id, WITH_OUTAGE))
+    assert RELEASES / "22de2b27/state/lost-heads.json" in WITH_DOWNTIMES
 
 
 def test_the_backups_keep_their_marks(archive, clock, tmp_path):
@@ -63,7 +76,7 @@ async def test_the_crashes_still_count(archive, clock, tmp_path):
     assert history.count_recent() == {uid: CRASHES}
 
 
-@pytest.mark.parametrize("saved", sorted(RELEASES.glob("*/state/lost-heads.json")), ids=lambda path: path.parts[-3])
+@pytest.mark.parametrize("saved", LOST_HEADS, ids=lambda path: path.parts[-3])
 async def test_a_planned_downtime_keeps_its_beginning(saved, tmp_path):
     ((uid, began),) = json.loads(saved.read_text())["first_stops"].items()
     clock = StillClock()
@@ -72,6 +85,18 @@ async def test_a_planned_downtime_keeps_its_beginning(saved, tmp_path):
     history = losses.LossHistory(detector, file, clock)
     await history.load()
     assert history.read_first_stop(uid).timestamp() == began
+
+
+@pytest.mark.parametrize("saved", WITH_DOWNTIMES, ids=lambda path: path.parts[-3])
+async def test_a_planned_downtime_still_counts(saved, tmp_path):
+    ((membership, (began,)),) = json.loads(saved.read_text())["downtimes"].items()
+    uid, joined = membership.split()
+    members = ClusterMembers("cluster", "observer", {uid: Head("key", joined=joined)}, {}, 1, frozenset())
+    clock = StillClock()
+    detector = FailureDetector(lambda: members, "observer", LiveConfig(Config()), clock)
+    history = losses.LossHistory(detector, JsonStateFile(DISKS, shutil.copy(saved, tmp_path / saved.name)), clock)
+    await history.load()
+    assert history.count_downtimes(uid, datetime.fromtimestamp(began + 60, UTC)) == 1
 
 
 async def test_the_unit_that_stopped_a_service_is_still_named(archive, clock, tmp_path):
@@ -93,3 +118,24 @@ async def test_a_daemon_that_has_run_is_still_known_after_a_reboot(archive, cloc
     assert saved.detect_reboot(1, clock.now().timestamp())
     assert saved.has_run(f"{STOPPED_SERVICE}.service")
     assert saved.state.daemons == set(expected(archive)["daemons"])
+
+
+@pytest.mark.parametrize("archive", WITH_OUTAGE, ids=archive_id)
+@pytest.mark.parametrize(("service", "is_outage"), [(BOUND_SERVICE, True), (STOPPED_SERVICE, False)])
+async def test_only_the_stop_after_a_crash_is_still_an_outage(archive, service, is_outage, tmp_path):
+    path = unpack_state(archive, tmp_path) / saved_state.STATE_FILE
+    name = f"{service}.service"
+    unit = Unit(name, since=json.loads(path.read_text())["propagated_stops"][name]["since"])
+    saved = saved_state.SavedStateFile(JsonStateFile(DISKS, path))
+    await saved.load()
+    assert PropagatedStops(None, saved, {name: unit}.get).is_outage(unit) == is_outage
+
+
+@pytest.mark.parametrize("archive", WITH_OUTAGE, ids=archive_id)
+async def test_a_part_stays_failed_when_it_later_looks_stopped(archive, tmp_path):
+    group = f"{GROUP}.service"
+    name = f"{FAILED_PART}.service"
+    part = Unit(name, active_state="failed", since=expected(archive)["failed_parts"][group][name]["since"])
+    saved = saved_state.SavedStateFile(JsonStateFile(DISKS, unpack_state(archive, tmp_path) / saved_state.STATE_FILE))
+    await saved.load()
+    assert saved.restore_parts(Unit(group, stopped_parts=(part,))).failed_parts == (part,)
