@@ -12,6 +12,8 @@ from agent.ctl.host.applied_config import format_warnings
 from agent.doctor.finding import Level
 from agent.files.existing_site import GUIDE
 
+_PLATFORM_GUIDE = '"On a ClusterWare head" in the manual'
+
 
 def started(setup: Setup) -> Iterator[Block]:
     """Render the changes, and the problems that the doctor has found."""
@@ -45,7 +47,8 @@ def _format_notes(setup: Setup) -> Iterator[Line]:
         yield f"Kept {name_setting(setting)} = {setting['value']} in {setting['origin']}"
     yield from format_warnings(setup.config)
     if setup.is_existing_site and setup.done:
+        has_platform = setup.config.needs_platform_url or setup.config.files.platform_url
         yield Diagnostic(
             f"{setup.config.files.root} already has files, and the agent may not know which of them nodes need. "
-            f"Before you remove any, see {GUIDE}."
+            f"Before you remove any, see {_PLATFORM_GUIDE if has_platform else GUIDE}."
         )
