@@ -17,8 +17,8 @@ from agent.base.text.forms import normalize_uid
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, failed, warning
 from agent.files.file_store import FileStore, PathStatus
-from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
-from agent.files.objects.links import StoredObject, Target, has_file, iter_links, label
+from agent.files.objects.filename_fields import describes_file, iter_filename_fields, list_suffixes
+from agent.files.objects.links import StoredObject, Target, iter_links, label
 from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import escape_non_utf8
 from agent.files.references.boot_urls import BootUrls, list_boot_urls
@@ -133,7 +133,8 @@ def _find_lacking_objects(urls: BootUrls, objects: Sequence[StoredObject]) -> tu
     links, empty, lacks = list(iter_links(objects)), [], []
     for link in links:
         found = by_target.get(link.resolve(by_target), [])
-        if found and not any(has_file(one.body) or one.body.get("urls") or one.body.get("mirrors") for one in found):
+        bodies = [one.body for one in found]
+        if found and not any(describes_file(body) or body.get("urls") or body.get("mirrors") for body in bodies):
             empty.append(Lack(label(link.bootconfig), f"{_NOUNS[link.target[0]]} {label(found[0])}", "has no file"))
     reported = {
         link.target for link in links if link.target[0] == Kind.IMAGE or link.resolve(by_target) not in by_target

@@ -51,6 +51,14 @@ class FileStoreContract:
         put("d/a", b"hsqs")
         assert await files.describe_files(["d/a", "nowhere"]) == [FileContent("squashfs"), FileContent("other")]
 
+    async def test_a_file_in_the_trash_has_its_kind_until_it_is_gone(self, files: FileStore, put: Put) -> None:
+        put("d/a", b"hsqs")
+        await files.move_to_trash(await files.stat_files(["d/a"]))
+        trash = await files.list_trash()
+        assert await files.describe_trashed(trash) == [("squashfs", 4)]
+        await files.purge(trash)
+        assert await files.describe_trashed(trash) == [("other", 0)]
+
     async def test_an_inspection_returns_the_kind(self, files: FileStore, put: Put) -> None:
         put("a", b"hsqs")
         (look,) = await files.inspect_files(await files.stat_files(["a"]))
@@ -81,6 +89,7 @@ class FileStoreContract:
         assert await _unreferenced(files) == {"other"}
         (trashed,) = await files.list_trash()
         assert (trashed.filename, trashed.size) == (name, 4096)
+        assert await files.describe_trashed([trashed]) == [("other", 5)]
         assert await files.filesystem_time() - trashed.deleted_at < 60 * 10**9
         assert await files.restore([trashed]) == [None]
         assert await files.list_trash() == []

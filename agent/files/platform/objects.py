@@ -24,7 +24,7 @@ from agent.base.text.advice import Command, Message, ctl, systemctl
 from agent.config import Config, LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import ObjectSource
-from agent.files.objects.filename_fields import possible_paths
+from agent.files.objects.filename_fields import describes_file, possible_paths
 from agent.files.objects.links import find_links_without_file, has_file, hold_reason, targets_of
 from agent.files.references.roots.released_names import find_certain_names
 from agent.files.remembered_names import RememberedNames, release_names
@@ -116,7 +116,7 @@ def summarize_references(objects: ObjectsByKind) -> ReferenceSummary:
     empty_kinds = {
         kind: len(bodies)
         for kind, bodies in objects.items()
-        if kind not in OPTIONAL_KINDS and not any(map(has_file, bodies.values()))
+        if kind not in OPTIONAL_KINDS and not any(map(describes_file, bodies.values()))
     }
     listed, files = _flatten(objects), dict[str, tuple[str, ...]]()
     for one in listed:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import chain
 
 from agent.base.text.advice import Text
@@ -14,6 +15,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph, Mark, Marks, Source
 from agent.files.references.roots.fields import ObjectKey, key_of
 from agent.files.references.roots.host_files import HostReferences
+from agent.files.unused_rules import UntracedFiles
 from agent.files.wire import UnaskedHead, UnreadText
 
 _NAMED_BY_FORMER_TEXT = "a text file names it that was referenced a short time ago"
@@ -37,6 +39,11 @@ class ReferenceSearch:
     incomplete: Collection[str] = ()
     """The directories of which the scan has only some files, because of `[files] unsearched`."""
     of_host: HostReferences = field(default_factory=HostReferences)
+
+    @cached_property
+    def nameless(self) -> UntracedFiles:
+        """The files that the objects describe without a `filename`."""
+        return UntracedFiles(self.objects)
 
     def list_unscanned(self) -> list[str]:
         """Return the directories that may have more files than the scan has found."""
