@@ -1,4 +1,4 @@
-"""Checks the paths that a site has put into `[files] scan_also`, for `config check` and for the doctor."""
+"""Checks the paths that a site has put into `[files] scan_also`, for `config check`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class PlaceProblem(NamedTuple):
     advice: Message
 
 
-def find_place_problem(path: str, *, is_optional: bool, is_sandboxed: bool) -> PlaceProblem | None:
+def find_place_problem(path: str, *, is_sandboxed: bool) -> PlaceProblem | None:
     """Look at a path with the caller's permissions. Blocks. Raises OSError, such as PermissionError."""
     change = Message("change [files] scan_also, then run `{}`", systemctl("reload", SERVICE_UNIT))
     if is_sandboxed and (problem := sandbox_problem(Path(path))):
@@ -26,5 +26,5 @@ def find_place_problem(path: str, *, is_optional: bool, is_sandboxed: bool) -> P
     try:
         os.close(os.open(f"{path}/." if os.path.isdir(path) else path, os.O_RDONLY | os.O_NONBLOCK))
     except (FileNotFoundError, NotADirectoryError):
-        return None if is_optional else PlaceProblem(f"{path} does not exist", change)
+        return PlaceProblem(f"{path} does not exist", change)
     return None

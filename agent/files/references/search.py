@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
 
 from agent.base.text.advice import Text
+from agent.files.blockers import Blocker
 from agent.files.file_store import ScanResult
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject
@@ -39,6 +40,10 @@ class ReferenceSearch:
     incomplete: Collection[str] = ()
     """The directories of which the scan has only some files, because of `[files] unsearched`."""
     of_host: HostReferences = field(default_factory=HostReferences)
+    blockers: Sequence[Blocker] = ()
+    """While there is one, any file may be needed. Only a person who names a file may remove it."""
+    menu_stamp: Hashable = None
+    """See `HostTexts.take_stamp`."""
 
     @cached_property
     def nameless(self) -> UntracedFiles:

@@ -11,6 +11,7 @@ from agent.base.api.wire import steps_of
 from agent.base.clock import Clock
 from agent.base.text.formatting import rfc3339
 from agent.copies.platform_commands import delete_image_command
+from agent.files.blockers import Blocker
 from agent.files.objects.links import StoredObject
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
@@ -32,6 +33,7 @@ class ImageUsageReport:
     files: UnusedImageFiles
     removable: RemovableFiles
     unasked: list[UnaskedHead]
+    blockers: Sequence[Blocker]
 
     @property
     def unused(self) -> list[ImageUsage]:
@@ -63,7 +65,7 @@ class UsageService:
         contents = await asyncio.to_thread(_list_image_files, snapshot.objects)
         found = await self._files.space.describe(contents)
         images = await asyncio.to_thread(_describe_images, snapshot, users, files, removable, found, self._clock.now())
-        return ImageUsageReport(images, files, removable, list(search.unasked))
+        return ImageUsageReport(images, files, removable, list(search.unasked), search.blockers)
 
     async def find_unused(self, search: ReferenceSearch) -> tuple[ImageSnapshot, UnusedImageFiles, RemovableFiles]:
         """Return the unused images after a search, the files that only they keep, and the space of those files."""

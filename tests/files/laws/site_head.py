@@ -23,7 +23,8 @@ _BULK = {MIRROR: f"{MIRROR}/Packages", ROOT: f"{ROOT}/usr/lib"}
 class SiteHead:
     """Its methods block, because Hypothesis runs no coroutines."""
 
-    def __init__(self, head, run):
+    def __init__(self, head, run, restart):
+        self.restart = restart
         self._head = head
         self._run = run
         self._site = Site()
@@ -50,6 +51,33 @@ class SiteHead:
     def hold_former_references(self):
         """Until `reset`, the grace period of a reference does not end, because the agent's clock stands still."""
         self._head.set("files", min_age=0.002)
+
+    @contextlib.contextmanager
+    def configured(self, **keys):
+        """Change keys of `[files]` for a while."""
+        before = self._head.live.config
+        self._head.set("files", **keys)
+        try:
+            yield
+        finally:
+            self._head.live.config = before
+
+    def add_ballast(self):
+        """Register so many files that no cleanup looks like a mistake."""
+        for number in range(20):
+            put(self.store, f"ballast{number}.bin")
+            image = {"name": f"ballast{number}", "content": {"filename": f"ballast{number}.bin"}}
+            self._run(self._head.data("POST", "/images", image))
+
+    def clean_up(self):
+        """Return the files of the site that a cleanup takes, and restore them."""
+        status, answer = self._run(self._head.ask("DELETE", "/head/files/unused"))
+        if status != 200:
+            assert (status, answer["code"]) in ((409, "suspicious"), (503, "references-unknown"))
+            return set()
+        if filenames := [file["filename"] for file in answer["data"]]:
+            self._run(self._head.data("POST", "/head/files/restore", {"filenames": filenames}))
+        return self.list_unused(answer)
 
     def ask(self):
         """Return the status and the envelope of one search."""
@@ -140,21 +168,30 @@ def _remove(path):
 def site_head(directory):
     """Run an agent without periodic work, so that only the test starts a search."""
     head = LocalHead(directory, clock=StillClock())
-    ready = asyncio.Event()
-    done = asyncio.Event()
 
-    async def serve():
+    async def serve(ready, done):
         async with head.built(), head.serving(tasks=[]):
             ready.set()
             await done.wait()
 
-    with asyncio.Runner(loop_factory=EventLoop) as runner:
-        run = runner.get_loop().run_until_complete
-        server = runner.get_loop().create_task(serve())
+    @contextlib.contextmanager
+    def serving(loop):
+        ready = asyncio.Event()
+        done = asyncio.Event()
+        server = loop.create_task(serve(ready, done))
         server.add_done_callback(lambda _: ready.set())
         try:
-            run(ready.wait())
-            yield SiteHead(head, run)
+            loop.run_until_complete(ready.wait())
+            yield
         finally:
             done.set()
-            run(server)
+            loop.run_until_complete(server)
+
+    with asyncio.Runner(loop_factory=EventLoop) as runner, contextlib.ExitStack() as stack:
+
+        def restart():
+            stack.close()
+            stack.enter_context(serving(runner.get_loop()))
+
+        restart()
+        yield SiteHead(head, runner.get_loop().run_until_complete, restart)

@@ -24,7 +24,7 @@ async def head(tmp_path):
         head.write("live.img")
         head.write("old.iso")
         put(tmp_path, "menus/default", "APPEND root=live:http://head1/live.img")
-        head.set("files", scan_also=(str(tmp_path / "menus"), str(tmp_path / "absent")), trash_watermark=100.0)
+        head.set("files", scan_also=(str(tmp_path / "menus"), "/tftpboot"), trash_watermark=100.0)
         yield head
 
 
@@ -36,7 +36,7 @@ async def test_without_objects_no_screen_recommends_a_removal(head):
     for words in (*LISTS, ("rm", "--yes"), ("rm", "--dry-run"), ("rm", "--dry-run", "--force")):
         shown = await screen(head, *words)
         assert [shown.count(word) for word in (GUIDE, "] keep", "] scan_also", "/menus.")] == [1] * 4, words
-        assert ("files rm" in shown, "absent" in shown) == (False, False), words
+        assert ("files rm" in shown, "tftpboot" in shown) == (False, False), words
     piped = await head.ctl("files", "unused")
     assert (piped.returncode, GUIDE in piped.stdout, GUIDE in piped.stderr) == (0, False, True)
 

@@ -48,7 +48,7 @@ def _check_places(config: Config, *, is_sandboxed: bool) -> list[Text]:
         if path in TFTP_ROOTS:
             continue
         try:
-            if problem := find_place_problem(path, is_optional=False, is_sandboxed=is_sandboxed):
+            if problem := find_place_problem(path, is_sandboxed=is_sandboxed):
                 todo.append(Message("[files] scan_also: {}. To fix that, {}", *problem))
         except PermissionError:
             continue  # The agent has other permissions than this user, and `status` reports those.

@@ -36,7 +36,7 @@ class RemovalAnswer:
 
 def select_details(raw_meta: Mapping[str, object], *names: str) -> dict[str, object]:
     """Return these fields and what the search could not know, unless empty. An agent before 0.5.0 has none."""
-    return {name: raw_meta[name] for name in (*names, "caveats", "unread", "unasked") if raw_meta.get(name)}
+    return {name: raw_meta[name] for name in (*names, "caveats", "unread", "blockers", "unasked") if raw_meta.get(name)}
 
 
 def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> RemovalAnswer:

@@ -20,6 +20,7 @@ _OPTION = re.compile(r'(?:"[^"]{0,9999}"|\\.|[^,]){1,9999}')
 _LAYER = re.compile(r"(?:\\.|[^:]){1,9999}")
 _ESCAPED = re.compile(r"\\(.)")
 """overlayfs takes a comma or a colon literally after a backslash."""
+_OVERLAY_DIRECTORIES = ("lowerdir", "lowerdir+", "datadir+", "upperdir", "workdir")
 _SPECIFIER = re.compile(r"%([%a-zA-Z0-9])")
 _FIXED_SPECIFIERS = {"%": "%", "C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t": "/run"}
 """Those of systemd.unit(5) that mean the same in every unit of the system."""
@@ -36,8 +37,26 @@ def iter_fstab_sources(content: bytes) -> NumberedPaths:
 def _iter_option_values(options: str) -> Iterator[str]:
     """Yield each value, and each part of a list: `ro,lowerdir=/a:/b` gives `/a:/b`, `/a` and `/b`."""
     for option in _OPTION.findall(options):
-        value = option.partition("=")[2].replace('"', "")
-        yield from (_ESCAPED.sub(r"\1", part) for part in dict.fromkeys([value, *_LAYER.findall(value)]))
+        yield from _split_layers(option.partition("=")[2].replace('"', ""))
+
+
+def iter_overlay_layers(mountinfo: bytes) -> Iterator[tuple[str, str]]:
+    """Yield the mount point and each directory of the overlays in /proc/self/mountinfo.
+
+    Those of the root are paths outside of this container.
+    """
+    for fields in (line.split(b" ") for line in mountinfo.split(b"\n")):
+        if len(fields) < 9 or fields[-3] != b"overlay" or fields[4] == b"/":
+            continue
+        for option in fields[-1].split(b","):  # A comma in a path is an octal number.
+            key, _, value = unescape_field(option).partition("=")
+            if key in _OVERLAY_DIRECTORIES:
+                yield from ((unescape_field(fields[4]), path) for path in dict.fromkeys([value, *_split_layers(value)]))
+
+
+def _split_layers(value: str) -> Iterator[str]:
+    """Yield a value and each of its parts, without their escapes."""
+    return (_ESCAPED.sub(r"\1", part) for part in dict.fromkeys([value, *_LAYER.findall(value)]))
 
 
 def iter_exports(content: bytes) -> NumberedPaths:

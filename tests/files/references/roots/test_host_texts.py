@@ -1,7 +1,7 @@
 """What the texts and links of `[files] scan_also` name is kept as a guess."""
 
-import os
 import tempfile
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -11,15 +11,13 @@ from agent.config import Config, LiveConfig
 from agent.config.mode import Mode
 from agent.config.scan_places import find_place_problem
 from agent.config.sections import TFTP_ROOTS, FilesConfig
-from agent.files.place_findings import examine_places
 from agent.files.references.roots.host_files import HostFiles
-from agent.files.references.roots.host_listing import MAX_ENTRIES
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.unused.file_service import RemovalResult
 from agent.files.wire import UnreadText
 from tests.files.disk.test_permissions import as_agent
 from tests.support.agents.image_site import image_site
-from tests.support.machine.disk_faults import disconnected, unanswered
+from tests.support.machine.disk_faults import covered, disconnected, unanswered
 from tests.support.machine.disks import DISKS
 from tests.support.machine.store_files import put
 
@@ -44,7 +42,7 @@ async def list_kept(head):
 
 def make_reader(top, scan_also=TFTP_ROOTS, timeout=30):
     live = LiveConfig(Config(files=FilesConfig(scan_also=scan_also)), Mode(owner=0, etc=top / "etc"))
-    return HostTexts(HostFiles(DISKS, top / "etc", top / "store", timeout), live), live
+    return HostTexts(HostFiles(DISKS, top / "etc", top / "store", timeout), live)
 
 
 async def test_a_word_counts_unless_it_is_a_label_or_a_file_of_the_tftp_root(head):
@@ -59,6 +57,8 @@ async def test_a_word_counts_unless_it_is_a_label_or_a_file_of_the_tftp_root(hea
         "KERNEL http://head/el8/vmlinuz\n": {"el8/vmlinuz"},
         "APPEND nfsroot=10.0.0.1:/srv/store/el9\n": {"el9/vmlinuz"},
         "set os el9\nimgargs repo=http://head/${os}/\n": {"el9/vmlinuz"},
+        "set base http://head/\nset os el9\nimgargs repo=${base}${os}\n": {"el9/vmlinuz"},
+        "set os=el8\nlinux k repo=$base$os\n": {"el8/vmlinuz"},
         "set role gpu\ninitrd ${base}/${role}.img\n": {"gpu.img"},
     }
     found = {}
@@ -97,11 +97,74 @@ async def test_the_key_replaces_the_default_and_may_name_a_file(head):
     assert (use["field"], use["through"], use["guess"]) == ("line 2", ["node.ks"], True)
 
 
-async def test_the_store_and_the_state_below_a_path_are_not_read(head):
-    put(head.store, "retired.cfg", GPU)
+async def test_below_a_path_the_menus_of_the_store_are_read_but_not_its_other_texts_or_the_state(head):
+    put(head.store, "notes", GPU)
     put(head.live.config.state.directory, "note", GPU)
+    put(head.store, "pxelinux.cfg/0A000001", "KERNEL memtest\n")
     head.set("files", scan_also=(str(head.directory),))
+    assert await list_kept(head) == {"memtest"}
+
+
+async def test_a_link_to_the_store_makes_its_menus_count_only_if_it_looks_like_a_tftp_root(head):
+    (head.tftp / "fai").symlink_to(head.store)
+    put(head.store, "retired.cfg", GPU)
     assert await list_kept(head) == set()
+    put(head.store, "pxelinux.cfg/0A000001", "KERNEL fai/memtest\n")
+    assert await list_kept(head) == {"memtest", "gpu.img"}
+
+
+async def test_the_menus_in_the_boot_directory_count_but_not_the_boot_sets(head):
+    head.set("boot", directory=head.tftp)
+    put(head.tftp, f".sets/{'0' * 24}/boot.ipxe", "kernel memtest\n")
+    (head.tftp / "compute").symlink_to(f".sets/{'0' * 24}")
+    put(head.tftp, "pxelinux.cfg/default", GPU)
+    assert await list_kept(head) == {"gpu.img"}
+
+
+async def test_a_tftp_server_in_a_chroot_has_its_menus_read(head):
+    for name in ("usr", "etc", "bin"):
+        put(head.tftp, f"{name}/example", "KERNEL memtest\n")
+    put(head.tftp, "grub/grub.cfg", GPU)
+    assert await list_kept(head) == {"gpu.img"}
+
+
+@pytest.mark.root
+async def test_the_links_of_a_tftp_root_on_a_network_file_system_count(head):
+    with covered(head.tftp, "-t", "ramfs", "nas"):
+        (head.tftp / ".all").symlink_to(head.store)
+        (head.tftp / "kernel").symlink_to(".all/el9/vmlinuz")
+        (head.tftp / "gpu.img").symlink_to(head.store / "gpu.img")
+        (head.tftp / "pxelinux.cfg").symlink_to(put(head.directory, "menus/default", "KERNEL memtest\n").parent)
+        assert await list_kept(head) == FILES - {"el8/vmlinuz"}
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("prefix", ["{store}/", ""])
+async def test_an_overlay_that_a_script_has_mounted_keeps_its_layers(head, prefix):
+    head.write("node 1/state.db")
+    (head.store / "scratch").mkdir()
+    (view := head.directory / "view").mkdir()
+    layers = "lowerdir={0}el8:{0}el9,upperdir={0}node 1,workdir={0}scratch".format(prefix.format(store=head.store))
+    with chdir(head.store), covered(view, "-t", "overlay", "-o", layers, "overlay"):
+        assert await head.unused() == {"gpu.img", "memtest"}
+        (use,) = await head.data("GET", "/head/files/references?filename=el9/vmlinuz")
+    assert (use["name"], use["field"]) == (str(view), "overlay")
+
+
+@pytest.mark.parametrize("is_in_named_tree", [False, True])
+async def test_logs_crowd_out_no_kickstart_file(head, is_in_named_tree):
+    for number in range(17):
+        put(head.store, f"console/{number}.log", f"#{' ' * 1022}\n" * 1024)
+    put(head.directory, "etc/exports", f"{head.store}/console *(rw)\n")
+    put(head.store, "console/zz/n1", f"liveimg --url=http://head/gpu.img\ncurl http://head/post.sh\n#{' ' * 2**19}\n")
+    put(head.store, "post.sh", "curl http://head/el9/vmlinuz\n")
+    put(head.tftp, "n1", "APPEND inst.ks=http://head/console/zz/n1\n")
+    if is_in_named_tree:
+        head.write("top/a.bin")
+        (head.store / "console").rename(head.store / "top/console")
+        put(head.tftp, "n1", "APPEND inst.ks=http://head/top/console/zz/n1\n")
+        await head.add_bootconfig("boot", cmdline="data=http://head/top/")
+    assert await list_kept(head) == {"gpu.img", "el9/vmlinuz"}
 
 
 @pytest.mark.parametrize("menu", ["pxelinux.cfg/default", "grub/grub.cfg-01-aa", "menus/compute"])
@@ -140,17 +203,6 @@ async def test_a_root_file_system_is_named_and_not_read(head):
     assert meta["files"] == len(FILES)
 
 
-@pytest.mark.release
-async def test_a_directory_beyond_the_limit_is_named(tmp_path):
-    menu = put(tmp_path, "tftpboot/default", GPU)
-    first = put(tmp_path, "tftpboot/mirror/a.rpm")
-    for number in range(MAX_ENTRIES):
-        os.link(first, f"{first.parent}/{number}.rpm")
-    found = await make_reader(tmp_path)[0].read()
-    assert found.unread_texts == [UnreadText(str(first.parent), "over-limit")]
-    assert list(found.texts) == [str(menu)]
-
-
 @pytest.mark.root
 @pytest.mark.parametrize("fault", [unanswered, disconnected])
 async def test_a_broken_disk_fails_the_search_with_the_key_unless_only_a_link_leads_there(tmp_path, fault):
@@ -158,36 +210,36 @@ async def test_a_broken_disk_fails_the_search_with_the_key_unless_only_a_link_le
     (tmp_path / "tftpboot").mkdir()
     (link := tmp_path / "tftpboot/link").symlink_to(server / "menus")
     with fault(server):
-        assert (await make_reader(tmp_path)[0].read()).unread_texts == [UnreadText(str(link), "other-file-system")]
-        with pytest.raises(Unavailable, match=r"nas/menus cannot be read: .*\[files\] scan_also"):
-            await make_reader(tmp_path, (f"{server}/menus",), timeout=1)[0].read()
+        assert (await make_reader(tmp_path).read()).unread_texts == [UnreadText(str(link), "other-file-system")]
+        with pytest.raises(Unavailable, match=r"nas/menus cannot be read: .*\[files\] scan_also and restart"):
+            await make_reader(tmp_path, (f"{server}/menus",), timeout=1).read()
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("is_configured", [False, True])
 @pytest.mark.parametrize("forbidden", ["tftpboot", "tftpboot/a", "tftpboot/a/menu"])
-async def test_what_is_forbidden_keeps_its_references_and_only_a_configured_path_warns(forbidden, is_configured):
+async def test_what_is_forbidden_keeps_its_references(forbidden):
     with tempfile.TemporaryDirectory() as place:
         top = Path(place)
         top.chmod(0o755)
         put(top, "tftpboot/a/menu", GPU)
         (top / "tftpboot/a/link").symlink_to(top / "store/vmlinuz")
-        reader, live = make_reader(top, TFTP_ROOTS[1:] if is_configured else TFTP_ROOTS)
+        reader = make_reader(top)
         before = await reader.read()
         (top / forbidden).chmod(0o700)
         with as_agent():
             found = await reader.read()
-            findings = (await examine_places(reader, live)).findings
-    assert found == before._replace(unread_texts=[UnreadText(f"{top}/{forbidden}", "unreadable")])
+    assert found.unread_texts == [UnreadText(f"{top}/{forbidden}", "unreadable")]
+    assert (found.texts, found.entries, found.places) == (before.texts, before.entries, before.places)
     assert len(found.texts) == len(found.entries) == 1
-    assert bool(findings) is (is_configured and forbidden == "tftpboot")
-
-
-async def test_a_missing_path_is_a_finding_unless_it_is_a_default(tmp_path):
-    (finding,) = (await examine_places(*make_reader(tmp_path, (*TFTP_ROOTS, f"{tmp_path}/typo")))).findings
-    assert f"{tmp_path}/typo does not exist" in finding.detail
 
 
 def test_a_path_that_the_sandbox_hides_is_a_problem_although_it_exists():
-    assert "sandbox" in find_place_problem("/tmp", is_optional=False, is_sandboxed=True).reason
-    assert find_place_problem("/tmp", is_optional=False, is_sandboxed=False) is None
+    assert "sandbox" in find_place_problem("/tmp", is_sandboxed=True).reason
+    assert find_place_problem("/tmp", is_sandboxed=False) is None
+
+
+async def test_an_agent_in_the_sandbox_says_that_it_hides_a_path(tmp_path):
+    live = LiveConfig(Config(files=FilesConfig(scan_also=("/var/tmp",))), Mode(etc=tmp_path / "etc"))
+    reader = HostTexts(HostFiles(DISKS, tmp_path / "etc", tmp_path / "store"), live)
+    (blocker,) = await reader.list_blockers((await reader.read()).unread_menus)
+    assert "sandbox" in blocker.problem

@@ -1,0 +1,40 @@
+"""What stops a cleanup that names no files: something that the search could not see. cw-headctl imports this module."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from agent.base.text.advice import Message, ctl
+from agent.files.wire import KeptFile
+
+_MAX_SHOWN = 3
+
+
+class Blocker(NamedTuple):
+    """`path` is absolute outside the store. `problem` follows it in a sentence, and `remedy` follows "To fix that,"."""
+
+    path: str
+    problem: str
+    remedy: Message
+
+    @property
+    def effect(self) -> str:
+        """The problem and what follows from it."""
+        return f"{self.problem}, so files that nodes boot may look unused"
+
+    def describe(self) -> KeptFile:
+        """Return it as an answer has it."""
+        return KeptFile.of(self.path, Message("{}. To fix that, {}", self.effect, self.remedy))
+
+
+def explain_refusal(blockers: Sequence[KeptFile]) -> Message:
+    """Name the first blockers with their remedies. Those with the same remedy count as one."""
+    by_reason: dict[str, KeptFile] = {}
+    for blocker in blockers:
+        by_reason.setdefault(blocker.reason, blocker)
+    shown = list(by_reason.values())[:_MAX_SHOWN]
+    sentences = [Message("{} {}.", blocker.filename, blocker.message) for blocker in shown]
+    if len(blockers) > len(shown):
+        sentences.append(Message("For the other {}, see `{}`.", len(blockers) - len(shown), ctl("files", "unused")))
+    return Message.join(" ", sentences)

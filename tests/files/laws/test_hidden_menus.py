@@ -1,0 +1,116 @@
+"""Law 6 of the README.md beside this file, on generated sites."""
+
+from __future__ import annotations
+
+import os
+from contextlib import contextmanager
+from posixpath import basename
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from tests.files.laws.site_head import site_head
+from tests.files.laws.sites import HEAD, MENU, Site, Word, paths, sites, words
+from tests.files.laws.test_laws import SITES, tries
+from tests.support.machine.permissions import bound_by_modes, forbidden
+from tests.support.machine.store_files import put
+
+pytestmark = [pytest.mark.timeout(600 + 10 * SITES), pytest.mark.hypothesis]
+
+
+@contextmanager
+def too_large(path):
+    content = path.read_bytes()
+    path.write_bytes(b"# padding\n" * 500)
+    os.truncate(path, 17 * 2**20)
+    try:
+        yield
+    finally:
+        path.write_bytes(content)
+
+
+@contextmanager
+def moved(path):
+    """Yields the new place."""
+    elsewhere = path.rename(path.parents[2] / "elsewhere")
+    try:
+        yield elsewhere
+    finally:
+        elsewhere.rename(path)
+
+
+@contextmanager
+def behind_closed_link(path):
+    with moved(path) as elsewhere, forbidden(elsewhere):
+        path.symlink_to(elsewhere)
+        try:
+            yield
+        finally:
+            path.unlink()
+
+
+@contextmanager
+def unmounted(head):
+    root = head.menu.parents[1]
+    fstab = put(root.parents[1], "etc/fstab", f"nas:/tftp {root} nfs defaults 0 0\n")
+    try:
+        with moved(head.menu.parent):
+            yield
+    finally:
+        fstab.unlink()
+
+
+@contextmanager
+def missing(head):
+    with head.configured(scan_also=(str(head.menu.parent),)), moved(head.menu.parent):
+        yield
+
+
+WAYS = {
+    "private menu": lambda head, _: forbidden(head.menu),
+    "large menu": lambda head, _: too_large(head.menu),
+    "private directory": lambda head, _: forbidden(head.menu.parent),
+    "closed link": lambda head, _: behind_closed_link(head.menu.parent),
+    "private root": lambda head, _: forbidden(head.menu.parents[1]),
+    "unmounted root": lambda head, _: unmounted(head),
+    "missing path": lambda head, _: missing(head),
+    "private boot file": lambda head, file: forbidden(head.store / file),
+    "large boot file": lambda head, file: too_large(head.store / file),
+}
+PLAIN = Site(("node.ks", "root.img"), (Word(MENU, HEAD, "node.ks"), Word("node.ks", HEAD, "root.img")))
+
+
+@st.composite
+def sites_with_menu(draw):
+    """A site whose menu names a boot file, and that file. It names an image of its own."""
+    file = draw(paths(["compute.ks"]))
+    image = draw(paths(["live.img"]))
+    site = draw(sites()).plus([file, image])
+    naming = words(site, MENU, file).filter(lambda word: basename(word.path))  # Not its directory.
+    return site.plus(words=[draw(naming), draw(words(site, file, image)), draw(words(site, MENU))]), file
+
+
+def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path):
+    """The agent is no fixture, because the threads of a restarted one must end with the test."""
+
+    @tries(5)
+    @given(site_and_file=sites_with_menu(), was_seen=st.booleans(), restarts=st.booleans())
+    @example(site_and_file=(PLAIN, "node.ks"), was_seen=True, restarts=True)
+    def check(site_and_file, was_seen, restarts):
+        site, file = site_and_file
+        expected = head.first_search(site)
+        assert head.clean_up() == expected
+        for way, hide in WAYS.items():
+            if not was_seen:
+                head.reset()
+                head.show(site)
+            with hide(head, file):
+                if restarts:
+                    head.restart()
+                assert head.clean_up() <= expected, way
+
+    with bound_by_modes(), site_head(tmp_path) as head:
+        (head.menu.parents[3] / "proc").symlink_to("/proc")
+        head.add_ballast()
+        check()
