@@ -53,6 +53,8 @@ def list_boot_urls(
         if user is None or source.head or source.origin is Origin.REMEMBERED or source.path in outside:
             continue
         for word in (word for line in source.scan.lines for word in line if word.is_whole_url):
+            if word.is_secret and "?" in word.text:  # Its query was percent-encoded, and a finding quotes the path.
+                continue
             host = word.host or ""
             if may_be_head(host, hosts.own | hosts.others):
                 may_be_here = shorten_host(host) in hosts.own or shorten_host(host) not in hosts.others

@@ -123,8 +123,8 @@ def describe_overruled(graph: Graph, filenames: Iterable[str], directories: Set[
             continue
         for line, match in source.edges:
             if example := find_example(match.paths):
-                word = escape_non_utf8(match.spelling)
-                place = _place_of(graph, Mark(source, line, match.spelling, is_guess=True, before=None))
+                word = escape_non_utf8(match.quote)
+                place = _place_of(graph, Mark(source, line, match.quote, is_guess=True, before=None))
                 reference = OverruledReference(word, place, escape_non_utf8(example), source.head or None)
                 by_word.setdefault(word, {})[reference] = None
     # In turns, so that a word which a thousand nodes repeat hides no other.

@@ -17,6 +17,7 @@ from agent.base.state_file import PersistentState
 from agent.config import LiveConfig
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.budget import checkpoint
+from agent.files.references.words.secrets import hide_hashes
 from agent.files.references.words.word import Line, Scan
 from agent.files.remembered_names import RememberedNames, release_names
 
@@ -83,7 +84,8 @@ class TextTable(Struct, frozen=True):
         try:
             if not all(word.text for line in self.lines for word in line):
                 raise ValueError("a word is empty")
-            scans = [self._unpack_scan(scan) for scan in self.scans]
+            lines = list(map(hide_hashes, self.lines))
+            scans = [_unpack_scan(scan, lines) for scan in self.scans]
             texts = []
             for text in self.texts:
                 path, *aliases = map(unescape_non_utf8, text.paths)
@@ -92,9 +94,10 @@ class TextTable(Struct, frozen=True):
             raise Unavailable(f"the list of text files is damaged: {err}") from err
         return texts
 
-    def _unpack_scan(self, scan: StoredScan) -> Scan:
-        lines = tuple(self.lines[position] for position, _ in zip(scan.lines, scan.numbers, strict=True))
-        return Scan(lines, scan.numbers, frozenset(scan.images))
+
+def _unpack_scan(scan: StoredScan, all_lines: Sequence[Line]) -> Scan:
+    lines = tuple(all_lines[position] for position, _ in zip(scan.lines, scan.numbers, strict=True))
+    return Scan(lines, scan.numbers, frozenset(scan.images))
 
 
 class TextsAnswer(Struct, frozen=True):

@@ -17,6 +17,7 @@ from agent.files.references.words.checksums import is_checksum_line
 from agent.files.references.words.image_urls import find_keys_in_line, find_keys_in_words
 from agent.files.references.words.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
 from agent.files.references.words.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
+from agent.files.references.words.secrets import hide_secrets
 from agent.files.references.words.word import Line, Scan, Word
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text
 
@@ -212,15 +213,19 @@ def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
 
 def scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
     """Return the words of a line, each in its most certain use, and the keys of its images."""
-    words: dict[tuple[str, str | None], Word] = {}
     images = set[str]()
+    line = hide_secrets(written, _list_words(written, images), lambda masked: _list_words(masked, set()))
+    return line, tuple(map(escape_non_utf8, images))
+
+
+def _list_words(written: str, images: set[str]) -> Line:
+    words: dict[tuple[str, str | None], Word] = {}
     for word in _iter_words(_NO_CHARACTER.sub("?", written), images):
         words.setdefault((word.text, word.host), word)
     for text, host in list(words):
         if text.endswith(("-", "_")) and "/" in text:  # Something is appended.
             words.setdefault((f"{text}*", host), Word(f"{text}*", host=host))
-    line = tuple(word for word in words.values() if word.text.strip("/.") and len(word.text) < MAX_WORD_LENGTH)
-    return line, tuple(map(escape_non_utf8, images))
+    return tuple(word for word in words.values() if word.text.strip("/.") and len(word.text) < MAX_WORD_LENGTH)
 
 
 def _iter_words(line: str, images: set[str]) -> Iterator[Word]:

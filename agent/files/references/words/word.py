@@ -10,6 +10,8 @@ from agent.files.paths import unescape_non_utf8
 
 MAX_PARTS = 16
 """A guess looks at so many of the last parts of a path."""
+SECRET = "***"
+"""What answers quote in place of a word that may be a secret."""
 _SYSTEM_PATH = re.compile(r"/(?:mnt/sys\w+/)?(?:dev|etc|lib\d*|proc|root|run|sys|tmp|usr|var/(?:cache|log|tmp))/")
 
 
@@ -27,7 +29,12 @@ class Word(Struct, frozen=True, array_like=True, gc=False, cache_hash=True):
     may_be_anywhere: bool = False
     """It may be in any directory, after a `cd` or through an alias."""
     written: str = ""
-    """With the names of its variables."""
+    """With the names of its variables, or `SECRET`."""
+
+    @property
+    def is_secret(self) -> bool:
+        """Whether it may be a part of a password, a token or a hash."""
+        return self.written == SECRET
 
     @property
     def ends_as_directory(self) -> bool:
