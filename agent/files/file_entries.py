@@ -33,6 +33,8 @@ class Denial(Struct, frozen=True):
 
     kind: DenialKind
     text: Text
+    undo: Command | None = None
+    """Closes the directory again, if the obstacle has a command that opens it."""
 
 
 PRIVATE_FILE = Denial(DenialKind.FILE, "is not readable for the agent, so only root can remove it")

@@ -25,7 +25,7 @@ from agent.files.references.match.store_index import iter_parents, parent_of
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.denied_files import DeniedFile, add_up_trees
-from agent.files.unused.exposed_files import list_exposed, warn_of_exposed
+from agent.files.unused.exposed_files import LATER_FILES, add_undo, list_exposed, warn_of_exposed
 from agent.files.unused.finder import UnusedFileFinder, explain_protection
 from agent.files.unused.search_result import SearchResult
 from agent.files.unused_rules import safety_refusal
@@ -127,9 +127,11 @@ class AccessAdviser:
             "The next command changes the group and the mode of every directory there permanently. "
             "`files restore` does not undo that, which matters for a root file system."
         )
+        sentences.append(f"{LATER_FILES}.")
         needs_force = safety_refusal(removable, named.scanned, named.referenced)
         sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
-        return KeptFile.of(names[0], Message("{}: {}", " ".join(sentences), await self._store.access_command(tops)))
+        grant, undo = await self._store.access_commands(tops)
+        return KeptFile.of(names[0], add_undo(Message("{}: {}", " ".join(sentences), grant), undo))
 
 
 def _withdraw_read_commands(named: SearchResult, tops: Sequence[str]) -> set[str]:

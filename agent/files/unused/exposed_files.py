@@ -7,13 +7,15 @@ from collections.abc import Container, Sequence
 from contextlib import suppress
 
 from agent.base.errors import Unavailable
-from agent.base.text.advice import Message, Text
+from agent.base.text.advice import Command, Message, Text
 from agent.base.text.formatting import join_some
 from agent.files.file_entries import Denial, DenialKind, Obstacle
 from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph
 from agent.files.references.match.store_index import parent_of
 from agent.files.references.service import References
+
+LATER_FILES = "While it is writable, a cleanup may also remove any file that is put there later, such as a new image"
 
 
 async def list_exposed(references: References, graph: Graph, directory: str, named: Container[str]) -> list[str]:
@@ -26,16 +28,27 @@ async def list_exposed(references: References, graph: Graph, directory: str, nam
 
 def warn_of_exposed(denial: Denial, remedy: Text, exposed: Sequence[str] | None) -> Text:
     """Return the remedy for a closed directory, with its cost before its command. None: the files are not known."""
+    warning = LATER_FILES
+    if exposed is None or exposed:
+        others = _name_others(exposed)
+        warning = (
+            f"Once it is writable, the next cleanup may also remove {others}, and a later one any file that is put "
+            "there. First add needed ones to [files] keep"
+        )
+    if denial.undo is None:
+        return Message("{}. {}", remedy, warning)
+    return add_undo(Message("{}. {}. Run: {}", denial.text, warning, Message.of(remedy).commands[0]), denial.undo)
+
+
+def add_undo(advice: Text, undo: Command) -> Message:
+    """Continue advice that ends with the command which opens a directory."""
+    return Message("{}. When you are done, close it again: {}", advice, undo)
+
+
+def _name_others(exposed: Sequence[str] | None) -> str:
     if exposed is None:
-        others = "the other files there"
-    elif exposed:
-        others = f"{len(exposed)} other {'file' if len(exposed) == 1 else 'files'} there ({join_some(exposed)})"
-    else:
-        return remedy
-    warning = f"Once it is writable, the next cleanup may also remove {others}. First add needed ones to [files] keep"
-    if commands := Message.of(remedy).commands:
-        return Message("{}. {}. Run: {}", denial.text, warning, commands[0])
-    return Message("{}. {}", remedy, warning)
+        return "the other files there"
+    return f"{len(exposed)} other {'file' if len(exposed) == 1 else 'files'} there ({join_some(exposed)})"
 
 
 async def explain_obstacle(references: References, filename: str, obstacle: Obstacle) -> Text:

@@ -232,7 +232,8 @@ async def test_overruling_is_not_advised_for_a_file_that_another_rule_keeps() ->
     setup.set(keep=("a.iso",))
     assert not any("--overrule" in str(line) for line in format_kept((await setup.service.find_unused()).meta))
     (kept,) = (await setup.service.remove({"a.iso"}, force=True)).meta["kept"]
-    assert (kept.reason, kept.command) == ("matches `a.iso` of files.keep", None)
+    reason = 'may be meant by "$distro.iso" in ks/node.ks:1. Apart from that: matches `a.iso` of files.keep'
+    assert (kept.reason, kept.command) == (reason, None)
 
 
 async def test_a_removal_names_the_links_that_it_leaves_dangling() -> None:

@@ -396,3 +396,52 @@ def test_the_command_comes_exactly_for_wholly_unused_trees(files):
             below = [name for name in names if name.startswith(f"{top}/")]
             meta = asyncio.run(plan(root, [top], *(name for name in names if "needed" in name), keep=("rescue*",)))
             assert len(list_grants(meta)) == (bool(below) and all("unused" in name for name in below))
+
+
+@pytest.mark.parametrize(
+    ("script", "name"),
+    [
+        (":", "built/old.img"),
+        ("chgrp 0 built; chmod 00755 built", "built/old.img"),
+        ("chgrp 0 built; chmod 00775 built", "built/old.img"),
+        ("chmod 3775 built", "built/old.img"),
+        ("mkdir built/el9", "built"),
+    ],
+)
+async def test_the_timer_took_the_next_image_in_a_directory_that_was_opened(root, script, name):
+    put(root, "built/old.img")
+    sh(root, script)
+    before = list_modes(root / "built")
+    meta = await plan(root, [name])
+    (advice,) = meta.get("access", meta["kept"])
+    grant, undo = advice.message.commands
+    assert (advice.command, "later" in advice.reason) == (str(grant), True)
+
+    sh("/", grant)
+    async with agent(root) as service:
+        assert len((await service.remove([name], recursive=True, force=True)).removed) == 1
+    sh("/", undo)
+
+    assert list_modes(root / "built").items() < before.items()
+    put(root, "built/new.img", "built/el9/new.img")
+    assert (await plan(root, None))["files"] == 0
+
+
+@pytest.mark.parametrize(
+    ("script", "keys", "reason"),
+    [
+        (":", {}, "not writable for the agent. To review the guess: cw-headctl files rm --overrule --dry-run iso/a"),
+        ("chmod g+w iso", {"keep": ("a",)}, "files.keep"),
+        ("chmod g+w iso", {"min_age": 3600.0}, "files.min_age"),
+        ("chmod g+w iso; chmod 600 iso/a", {}, "not readable"),
+        ("chmod g+w iso; ln iso/a ../a", {}, "hard link"),
+    ],
+)
+async def test_files_rm_named_another_reason_and_not_the_guess(root, script, keys, reason):
+    put(root, "iso/a")
+    sh(root, script)
+    meta = await plan(root, ["iso/a"], cmdline="http://head1/elsewhere/a", **keys)
+    (kept,) = meta["kept"]
+    assert kept.reason.startswith('may be meant by "a" in the field cmdline of bootconfig boot')
+    assert reason in kept.reason
+    assert (kept.field, bool(kept.failed or kept.unwritable or kept.private)) == ("cmdline", False)

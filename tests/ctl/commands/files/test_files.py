@@ -12,7 +12,8 @@ from msgspec.structs import replace
 
 from agent.base.text import advice
 from agent.ctl.display.errors import ExitStatus
-from agent.files.disk.permission_problems import tree_access_command
+from agent.files.disk.permission_problems import tree_access_commands
+from agent.files.unused.exposed_files import add_undo
 from agent.files.wire import FileReferrer, KeptFile, StoredFile, TrashEntry, UnreadText, UnwritableTree
 from tests.support.ctl.running import ONE, ctl, files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
@@ -142,11 +143,14 @@ def test_a_terminal_gets_one_line_for_an_unwritable_tree_and_a_pipe_its_rows(tmp
 
 
 @pytest.mark.parametrize("name", ["el7", "caf\udce9"])
-def test_the_command_for_a_tree_stays_on_one_line(tmp_path: Path, name: str) -> None:
-    grant = tree_access_command([f"/srv/store/{name}"], 0)
-    answer = files([], [], access=[KeptFile.of("el7", advice.Message("Run it: {}", grant))])
+@pytest.mark.parametrize("count", [1, 2], ids=["0.11.0", "with undo"])
+def test_the_commands_for_a_tree_stay_on_one_line(tmp_path: Path, name: str, count: int) -> None:
+    grant, undo = tree_access_commands([f"/srv/store/{name}"], 0)
+    reason = advice.Message("Run it: {}", grant)
+    answer = files([], [], access=[KeptFile.of("el7", add_undo(reason, undo) if count == 2 else reason)])
     with scripted(tmp_path, {f"{REMOVAL}?dry_run=1&recursive=1": answer}) as agent:
-        assert str(grant) in map(str.strip, on_screen(agent.socket, "files", "rm", "--recursive", "el7"))
+        lines = map(str.strip, on_screen(agent.socket, "files", "rm", "--recursive", "el7"))
+    assert [line for line in lines if line.startswith("find ")] == [str(grant), str(undo)][:count]
 
 
 def test_a_terminal_gets_the_trash_to_empty_by_directory(tmp_path: Path) -> None:
