@@ -15,7 +15,7 @@ from agent.base.errors import FieldError, InvalidValue
 from agent.config import LiveConfig
 from agent.files.batches import sort_in_batches
 from agent.files.file_entries import TrashedFile, format_timestamp
-from agent.files.paths import escape_non_utf8
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
 from agent.files.references.service import References
 from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
@@ -161,7 +161,7 @@ async def list_references(request: RequestContext, disks: Disks, references: Ref
     (filename,) = await _names_in_store(disks, live, [request.query_param("filename")])
     if not filename:
         return Result(await references.iter_all_uses())
-    return Result(await references.uses(filename))
+    return Result(await references.uses(unescape_non_utf8(filename)))
 
 
 @Route(READ_TEXTS, RouteAccess.OTHER_HEAD, parameters=("known",), flags=("fresh",), has_transient_refusals=True)

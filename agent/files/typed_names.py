@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePosixPath
 
 from agent.base.disks.disks import Disks
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
 
 
 def store_paths(root: Path) -> tuple[str, ...]:
@@ -38,7 +39,8 @@ async def resolve_typed_directory(disks: Disks, typed: str, root: Path) -> str:
 def _name_in_store(name: str, roots: Sequence[str]) -> str:
     path = PurePosixPath(name)
     if path.is_absolute() and "\0" not in name:
-        resolved = PurePosixPath(os.path.realpath(path.parent), path.name)  # The file itself may be a link.
+        parent = escape_non_utf8(os.path.realpath(unescape_non_utf8(str(path.parent))))
+        resolved = PurePosixPath(parent, path.name)  # The file itself may be a link.
         forms = (resolved,) if ".." in path.parts else (path, resolved)
         path = next((form.relative_to(root) for form in forms for root in roots if form.is_relative_to(root)), path)
     return name if path.is_absolute() or not path.parts else str(path)

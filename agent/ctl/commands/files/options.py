@@ -14,6 +14,7 @@ from agent.ctl.commands.files.trash import empty_trash, list_trash, restore
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
 from agent.ctl.commands.shared.options import add_lock_timeout_option
 from agent.ctl.display.output import eprint
+from agent.files.paths import escape_non_utf8
 
 _FILE_HELP = "only this file, as `cw-headctl files references` lists it"
 
@@ -26,7 +27,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     _add_removal(commands)
 
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
-    references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
+    _add_names(references, "?", "only this file")
 
     summary = "List missing or corrupt files, and missing images; status 3 if there are any"
     add_command(commands, "missing", list_missing, summary)
@@ -38,14 +39,14 @@ def add_arguments(parser: ArgumentParser) -> None:
 
     usage = add_command(commands, "usage", show_usage, "Show disk usage: booted files, unused files, and the trash")
     text = "list the largest entries of this directory, and what keeps them; . is the top of the store"
-    usage.add_argument("directory", metavar="DIR", nargs="?", help=text)
+    usage.add_argument("directory", metavar="DIR", nargs="?", type=escape_non_utf8, help=text)
     _add_trash_commands(commands)
 
 
 def _add_removal(commands: Subparsers) -> None:
     summary = "Move unused files to the trash: all, or only those named; status 3 if a named or planned one stays"
     removal = add_command(commands, "rm", remove_files, summary, changes=True)
-    removal.add_argument("filename", metavar="FILE", nargs="*", help="a name as `cw-headctl files unused` lists it")
+    _add_names(removal, "*", "a name as `cw-headctl files unused` lists it")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
     removal.add_argument(
         "--force", action="store_true", help="remove the files even if their number looks like a mistake"
@@ -60,11 +61,11 @@ def _add_removal(commands: Subparsers) -> None:
 def _add_copy_commands(commands: Subparsers) -> None:
     summary = "Verify the checksums of the files; status 3 if some differ or are missing"
     parser = add_command(commands, "verify", verify, summary)
-    parser.add_argument("filename", metavar="FILE", nargs="*", help=_FILE_HELP)
+    _add_names(parser, "*", _FILE_HELP)
 
     summary = "Fetch missing files from other heads, and repair corrupt ones; status 3 if some remain"
     parser = add_command(commands, "sync", sync, summary, changes=True)
-    parser.add_argument("filename", metavar="FILE", nargs="*", help=_FILE_HELP)
+    _add_names(parser, "*", _FILE_HELP)
     parser.add_argument("--dry-run", action="store_true", help="only show what would be fetched and repaired")
     parser.add_argument("--no-repair", action="store_true", help="only fetch missing files, and do not ask")
     text = "bandwidth limit in bytes per second, such as 50M; 0 is unlimited (default: [files] fetch_rate)"
@@ -76,15 +77,18 @@ def _add_trash_commands(commands: Subparsers) -> None:
 
     summary = "Restore removed files; status 3 if an error keeps some in the trash"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
-    restoration.add_argument(
-        "filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it, or a directory"
-    )
+    _add_names(restoration, "+", "a name as `cw-headctl files trash` lists it, or a directory")
     restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
 
     summary = "Delete everything in the trash permanently; status 3 if an error keeps a file"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     emptying.add_argument("--force", action="store_true", help="do not check whether an object refers to the files")
+
+
+def _add_names(parser: ArgumentParser, nargs: str, text: str) -> None:
+    """Add names of files. A shell completes one that is not UTF-8 with its bytes, which JSON cannot carry."""
+    parser.add_argument("filename", metavar="FILE", nargs=nargs, type=escape_non_utf8, help=text)
 
 
 def _parse_rate(text: str) -> int:
