@@ -16,3 +16,8 @@ def test_each_path_of_a_file_gives_its_name(tmp_path, typed):
 def test_a_path_outside_the_store_stays(tmp_path, typed):
     name = typed.replace("@", str(tmp_path))
     assert names_in_store([name], tmp_path / "store") == [name]
+
+
+def test_a_link_in_latin_1_is_followed(tmp_path):
+    (tmp_path / "d\udce9p\udcf4t").symlink_to("store")
+    assert names_in_store([rf"{tmp_path}/d\xe9p\xf4t/caf\xe9.iso"], tmp_path / "store") == [r"caf\xe9.iso"]

@@ -123,7 +123,7 @@ def test_no_part_of_a_password_or_a_token_is_quoted(url, secret, is_encoded):
     ("line", "filename", "word"),
     [
         (f"rootpw --iscrypted {HASH}", "live/initrd.lz", "***"),
-        (r"usermod -p \$y\$j9T\$F5Jx5fExrKuPp53xLKQ..1\$3vaJEj.EQFNwxqXgxrAb0zENEKPjgY8/el9", "el9/a.rpm", "***"),
+        (r"hash: $y$j9T$F5Jx5fExrKuPp53xLKQ..1$3vaJEj.EQFNwxqXgxrAb0zENEKPjgY8\/el9", "el9/a.rpm", "***"),
         ("curl http://admin:rocky$ecret@head1", "rocky9/a.rpm", "***"),
         ("curl http://admin:a/rocky9/#@head1/", "www/rocky9/a.rpm", "***"),
         ("curl http://head1/ks.php?password=rocky9", "rocky9/a.rpm", "***"),
