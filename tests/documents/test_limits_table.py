@@ -21,6 +21,7 @@ from agent.files.references.match import layout
 from agent.files.references.match.rootfs_texts import MAX_SINGLED_OUT
 from agent.files.references.match.software import MAX_SITE_SOURCES
 from agent.files.references.roots.configured import MAX_KEPT_SYSTEM_FILES, MAX_UNSEARCHED_FILES
+from agent.files.references.roots.host_listing import MAX_ENTRIES
 from agent.files.references.texts import reader as text_reader
 from agent.files.references.texts import unscanned
 from agent.files.references.words import readings, scanner
@@ -124,6 +125,14 @@ LIMITS = {
         platform_client.TIMEOUT * platform_client.TIMEOUTS_IN_ALL,
     ),
     "size of one text file": text_reader.MAX_FILE_SIZE,
+    "size of a text below `[files] scan_also` that is no [menu](files.md#menus-outside-the-store)": (
+        text_reader.MAX_SCRIPT_SIZE
+    ),
+    "entries below `[files] scan_also`, without packages and hidden files": MAX_ENTRIES,
+    "all menus below `[files] scan_also`, and again all boot files that they name": (
+        text_reader.MAX_TOTAL_SIZE,
+        text_reader.MAX_WORDS,
+    ),
     "text in base64 within one text file, after gzip is expanded": readings.MAX_DECODED_SIZE,
     "different lines of a text file whose line numbers are remembered": scanner.MAX_NUMBERED_LINES,
     "different words in a field of an object, such as `cmdline`": scanner.MAX_FIELD_WORDS,
@@ -131,7 +140,7 @@ LIMITS = {
     "paths that `status` follows from the boot configurations": unscanned.MAX_UNSCANNED_PATHS,
     "symbolic links that `status` resolves": links.MAX_FOLLOWED_LINKS,
     "files in a referenced directory tree": layout.MAX_SMALL_TREE,
-    "all text files reached only through small trees, each of up to 1 MiB": (
+    "all text files reached only through small trees, exports or directories in menus, each of up to 1 MiB": (
         text_reader.MAX_SMALL_TREES_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
@@ -141,7 +150,7 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
-    "all text files above 1 MiB, and those reached only through guesses or `[files] keep`": (
+    "all text files above 1 MiB, and those reached only through guesses, `[files] keep` or a menu that names them": (
         text_reader.MAX_TOTAL_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,

@@ -2,8 +2,9 @@
 
 Whoever may write to a directory can replace all that is below it. So no command is offered for a directory below which
 anything is kept, or may be. That includes a mount point, an exported path, and a link, hidden file or unreadable
-directory that something may need. Nor is one offered while a head's texts or a table of exports are unknown, or for a
-directory with an ACL, where chmod would only widen the mask. An ACL below an unreadable directory goes unnoticed.
+directory that something may need. Nor is one offered while a head's texts, a menu or a table of exports are unknown,
+or for a directory with an ACL, where chmod would only widen the mask. An ACL below an unreadable directory goes
+unnoticed.
 """
 
 from __future__ import annotations
@@ -101,6 +102,8 @@ class AccessAdviser:
             return {top: "may be needed by a head that gave no answer"}
         if tables := search.of_host.unread:
             return {top: f"may be mounted or exported by {tables[0].filename}, which {tables[0].explanation}"}
+        if blockers := search.blockers:
+            return {top: f"may be needed by {blockers[0].path}, which {blockers[0].problem}"}
         keepers = await asyncio.to_thread(_find_in_search, search, top, unneeded, overrule=overrule)
         keepers |= await asyncio.to_thread(_find_host_entries, search, top, overrule=overrule)
         private = _below(top, search.scan.denied)

@@ -1,4 +1,4 @@
-"""The five laws of the README.md beside this file, on generated sites.
+"""The first five laws of the README.md beside this file, on generated sites.
 
 Every run tries the same few sites. With SITES=1000, each test tries so many new ones.
 """

@@ -12,6 +12,7 @@ from agent.files.references.roots.host_listing import MAX_ENTRIES
 from agent.files.references.texts.reader import MAX_WORDS
 from agent.images.wire import LIST_NEEDED
 from tests.support.agents.image_site import DAY, image_site
+from tests.support.agents.local_head import connected_heads
 from tests.support.ctl.terminal import on_screen
 from tests.support.machine.disk_faults import covered
 from tests.support.machine.permissions import bound_by_modes
@@ -315,7 +316,7 @@ class _Source:
         return {}
 
 
-async def test_a_prune_keeps_its_images_also_for_another_head(head):
+async def test_a_prune_keeps_its_images(head):
     uid = await head.add_image("retired")
     await head.wait(2 * DAY)
     arrange(head, "chmod 0 pxelinux.cfg/default")
@@ -323,9 +324,25 @@ async def test_a_prune_keeps_its_images_also_for_another_head(head):
         result = await head.data("POST", f"/images/prune{query}", {"older_than": "1d"})
         assert (result["images"], [image["uid"] for image in result["kept"]]) == ([], [uid])
         assert "pxelinux.cfg/default" in result["kept"][0]["reason"]
-    assert uid in await head.data("GET", LIST_NEEDED.path)
     arrange(head, "chmod 644 pxelinux.cfg/default")
     assert len((await head.data("POST", "/images/prune", {"older_than": "1d"}))["images"]) == 1
+
+
+async def test_no_directory_is_opened_meanwhile(head):
+    head.write("tree/old.img")
+    arrange(head, "chmod 555 $STORE/tree; chmod 0 pxelinux.cfg/default")
+    answer = await head.answer("POST", "/head/files/remove?recursive=1&dry_run=1", {"filenames": ["tree"]})
+    (advice,) = answer["meta"]["access"]
+    assert (advice["command"], "pxelinux.cfg/default" in advice["reason"]) == (None, True)
+
+
+async def test_another_head_learns_that_each_image_may_be_needed(tmp_path):
+    with bound_by_modes():
+        async with connected_heads(tmp_path, 2) as (asking, asked):
+            uid = await asked.data("POST", "/images", {"name": "retired"})
+            put(asked.directory, "srv/tftp/boot.ipxe", "boot\n").chmod(0)
+            response = await asking.agent.peers.request(asked.uid, "GET", LIST_NEEDED.path, timeout=30)
+    assert "boot.ipxe" in response.data[uid]
 
 
 async def test_a_default_root_that_the_key_leaves_out_is_a_warning_only_if_it_has_menus(head):
