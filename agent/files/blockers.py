@@ -35,6 +35,7 @@ def explain_refusal(blockers: Sequence[KeptFile]) -> Message:
         by_reason.setdefault(blocker.reason, blocker)
     shown = list(by_reason.values())[:_MAX_SHOWN]
     sentences = [Message("{} {}.", blocker.filename, blocker.message) for blocker in shown]
-    if len(blockers) > len(shown):
-        sentences.append(Message("For the other {}, see `{}`.", len(blockers) - len(shown), ctl("files", "unused")))
+    # With a command of its own, a reason gets no hint at --force from cw-headctl.
+    others = f" and {len(blockers) - len(shown)} more paths" if len(blockers) > len(shown) else ""
+    sentences.append(Message("To check that{}, run: {}", others, ctl("files", "unused")))
     return Message.join(" ", sentences)

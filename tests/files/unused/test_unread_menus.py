@@ -8,6 +8,8 @@ import subprocess
 
 import pytest
 
+from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.failures import _read_refusal
 from agent.files.references.roots.host_listing import MAX_ENTRIES
 from agent.files.references.texts.reader import MAX_WORDS
 from agent.images.wire import LIST_NEEDED
@@ -300,6 +302,7 @@ async def test_a_menu_that_is_closed_during_a_removal_stops_it(head, searches_be
     head.references._sources.append(_Source(list_references))
     status, answer = await head.ask("DELETE", "/head/files/unused")
     assert (status, answer["code"], searches) == (409, "suspicious", searches_before + 1)
+    assert not _read_refusal(status, answer, AgentEndpoint(""), "remove").hint
     assert (head.store / "old.img").exists()
 
 
