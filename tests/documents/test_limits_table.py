@@ -150,7 +150,7 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
-    "all text files above 1 MiB, and those reached only through guesses, `[files] keep` or a menu that names them": (
+    "all text files above 1 MiB, and those reached only through guesses, `[files] keep` or a menu, as boot files": (
         text_reader.MAX_TOTAL_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,

@@ -59,12 +59,28 @@ STOPS = {
     "private $STORE/profiles/gpu; ln -s $STORE/profiles/gpu pxelinux.cfg/0A": "profiles/gpu",
     "private $STORE/menus/default; mkdir bios; ln -s $STORE/menus bios/pxelinux.cfg": "menus/default",
     "closed $STORE/menus; ln -s $STORE/menus grub": "menus",
+    "closed xcat/xnba/nodes": "xnba/nodes",
+    "private menus/gpu; menu 'INCLUDE menus/gpu'": "menus/gpu",
+    "private ks/n1; menu 'APPEND ks=tftp://head/ks/n1'": "ks/n1",
+    "text grub/stray; fstab $PWD/grub": "tftp/grub",
+    "ln -s $TOP/nas/gpu pxelinux.cfg/0A; fstab $TOP/nas": "nas/gpu",
+    "private $STORE/auto/n1; menu 'set ks http://head/auto/n1'; menu 'imgargs k inst.ks=${ks}'": "auto/n1",
+    "private $STORE/compute.img; menu 'APPEND ks=http://head/compute.img'": "compute.img",
+    "private $STORE/KS.CFG; menu 'APPEND auto=http://head/KS.CFG'": "KS.CFG",
+    "closed $STORE/ks; menu 'APPEND ks=http://head/ks/${hostname}.ks'": "ks",
+    "closed $STORE/seed; menu 'APPEND ds=nocloud;s=http://head/seed/'": "seed",
+    "private $STORE/seed/n1/user-data; menu 'APPEND ds=nocloud;s=http://head/seed/${hostname}/'": "n1/user-data",
+    "private $STORE/n1; text $STORE/a.php 'kernel k ks=http://head/n1'; menu 'chain http://head/a.php'": "n1",
+    "private $STORE/g/system/aa; ln -s $STORE/g grub": "system/aa",
+    "store_as_root; closed profiles; mkdir pxelinux.cfg; ln -s ../profiles/default pxelinux.cfg/0A": "",
+    "store_as_root; private menus/gpu; mkdir bios; ln -s ../menus bios/pxelinux.cfg": "menus/gpu",
+    "store_as_root; private $TOP/gpu; mkdir pxelinux.cfg; ln -s $TOP/gpu pxelinux.cfg/0A": "pxelinux.cfg/0A",
     "store_as_root; private pxelinux.cfg/default": "pxelinux.cfg/default",
     "store_as_root; closed bios/pxelinux.cfg": "bios/pxelinux.cfg",
     "store_as_root; closed $TOP/menus; ln -s $TOP/menus pxelinux.cfg": "menus",
 }
 GOES_ON = (
-    """for name in initramfs.img grubx64.efi ipxe.pxe grub petitboot/initrd pxelinux.cfg/logo.png; do
+    """for name in initramfs.img grubx64.efi ipxe.pxe grub petitboot/initrd pxelinux.cfg/{logo.png,memdisk}; do
          binary $name; chmod 0 $name
        done
        binary undionly.pxe; binary pxelinux.cfg/0A; : > pxelinux.cfg/0B; chmod 0 pxelinux.cfg/0B
@@ -75,7 +91,7 @@ GOES_ON = (
        menu 'APPEND initrd=http://head/initramfs.img ks=http://head/gone.ks a=http://head/post.sh b=http://h/rpms.txt'
        private $STORE/tree/old.cfg; menu 'APPEND inst.repo=http://head/tree/'
        private $STORE/home/a.ks; text $TOP/etc/exports "$STORE/home *(rw)"
-       private $STORE/unnamed.ks; ln -s $STORE all""",
+       private $STORE/unnamed.ks; ln -s $STORE all; private $STORE/overlay/sssd.conf; ln -s $STORE/overlay .""",
     "cd $TOP; rm -r srv",
 )
 

@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 
 from agent.files.references.match.layout import Layout
-from agent.files.references.match.menus import is_menu, is_menu_directory
-from agent.files.references.match.store_index import StoreIndex, iter_parents
+from agent.files.references.match.menus import has_only_menus, is_boot_menu, is_menu, is_menu_directory
+from agent.files.references.match.store_index import StoreIndex, iter_parents, name_of
 from agent.files.references.roots.host_files import StoreLink
 
 
-def find_menus(index: StoreIndex, layout: Layout, links: Iterable[StoreLink]) -> dict[str, str]:
-    """Return the menus, each with the name of the first link that leads to it."""
+def find_menus(
+    index: StoreIndex, layout: Layout, links: Sequence[StoreLink], symlinks: Collection[str]
+) -> dict[str, str]:
+    """Return the menus, each with the name of the first link that leads to it. `symlinks` are those of the store."""
     menus: dict[str, str] = {}
-    # Each node may have a link of its own to one tree.
-    for link in {link._replace(name=""): link for link in sorted(links, reverse=True)}.values():
+    existing_links = set(symlinks) if links else ()
+    searched = set[tuple[object, ...]]()
+    for link in sorted(links):
+        name = name_of(link.name) if link.leads_to_menus else ""
         for target in _follow(index, link):
-            for path in _iter_menus(index, layout, link, target):
-                menus.setdefault(path, link.name)
+            key = (target, name, link.is_menu, link.has_only_menus)
+            if key not in searched:  # Each node may have a link of its own to one tree.
+                searched.add(key)
+                for path in _iter_menus(index, layout, link, target, existing_links):
+                    menus.setdefault(path, link.name)
     return dict(sorted(menus.items()))
 
 
@@ -30,17 +37,25 @@ def select_closed(index: StoreIndex, layout: Layout, links: Sequence[StoreLink],
     def is_served_menu_directory(path: str) -> bool:
         return is_menu_directory(path) and not served.isdisjoint(iter_parents(path)) and not layout.is_in_rootfs(path)
 
-    return sorted(path for path in denied if path in on_the_way or is_served_menu_directory(path))
+    return [path for path in denied if path in on_the_way or is_served_menu_directory(path)]
 
 
 def _follow(index: StoreIndex, link: StoreLink) -> list[str]:
     return index.follow_links(link.path) if link.path else [""]
 
 
-def _iter_menus(index: StoreIndex, layout: Layout, link: StoreLink, target: str) -> Iterator[str]:
+def _iter_menus(
+    index: StoreIndex, layout: Layout, link: StoreLink, target: str, symlinks: Container[str]
+) -> Iterator[str]:
     if link.is_menu and index.is_file(target):
         yield target
+    # A linked tree is more often an image or an overlay, whose `*.conf` are no menus, and may be private.
+    is_wanted = is_menu if link.leads_to_menus or not target else is_boot_menu
     for directory in index.walk(target):
-        if not layout.is_in_rootfs(f"{directory}/"):
-            paths = index.list_paths(directory)
-            yield from filter(index.is_file, paths if link.has_only_menus else filter(is_menu, paths))
+        if layout.is_in_rootfs(f"{directory}/"):
+            continue
+        names = (f"{link.name}/{directory.removeprefix(target).lstrip('/')}", *index.links.get(directory, ()))
+        takes_all = link.has_only_menus or any(has_only_menus(name.rstrip("/")) for name in names)
+        for path in index.list_paths(directory) if takes_all else filter(is_wanted, index.list_paths(directory)):
+            if index.is_file(path) or (path in symlinks and not index.is_directory(path)):
+                yield path

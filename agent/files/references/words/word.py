@@ -60,8 +60,8 @@ class Scan(Struct, frozen=True):
     numbers: tuple[int, ...] = ()
     images: frozenset[str] = frozenset()
     """The uid or the name in each URL of an image."""
-    kickstarts: frozenset[str] = frozenset()
-    """See `find_kickstarts`. They matter only on the head that has read the text, so they are not stored."""
+    includes: frozenset[str] = frozenset()
+    """See `find_includes`. They matter only on the head that has read the text, so they are not stored."""
 
     def has_same_words(self, other: Scan) -> bool:
         """Compare what heads store and exchange."""

@@ -151,6 +151,8 @@ async def test_an_overlay_that_a_script_has_mounted_keeps_its_layers(head, prefi
     assert (use["name"], use["field"]) == (str(view), "overlay")
 
 
+@pytest.mark.release
+@pytest.mark.room
 @pytest.mark.parametrize("is_in_named_tree", [False, True])
 async def test_logs_crowd_out_no_kickstart_file(head, is_in_named_tree):
     for number in range(17):
@@ -177,6 +179,18 @@ async def test_the_menus_of_a_store_that_is_the_tftp_root_count(head, menu):
     if menu == "menus/compute":
         (head.store / "boot.ipxe").symlink_to(menu)
     assert await head.unused() == {"el8/vmlinuz", "gpu.img", "notes.txt"}
+
+
+@pytest.mark.release
+@pytest.mark.room
+async def test_large_lists_that_a_kickstart_file_names_crowd_out_none_of_its_scripts(head):
+    first = put(head.store, "a0.txt", f"#{' ' * 1022}\n" * 2**14)
+    for number in range(1, 5):
+        (head.store / f"a{number}.txt").hardlink_to(first)
+    put(head.store, "n1.ks", "".join(f"curl http://head/a{n}.txt\n" for n in range(5)) + "curl http://head/post.sh\n")
+    put(head.store, "post.sh", "curl http://head/gpu.img\n")
+    put(head.tftp, "n1", "APPEND inst.ks=http://head/n1.ks\n")
+    assert await list_kept(head) == {"gpu.img"}
 
 
 async def test_the_url_of_an_image_makes_it_used(head):
