@@ -62,7 +62,9 @@ def build_maintenance(runtime: Runtime, core: Core, heads: Heads, files: Files, 
     return DatabaseMaintenance(
         backups=backups,
         state_disk=state_disk,
-        routes=routes(cleaner, DatabaseChecker(core.records, cleaner, schemas), backups, transfer),
+        routes=routes(
+            cleaner, DatabaseChecker(core.records, cleaner, schemas), backups, transfer, heads.searching_peers
+        ),
         checks=database_checks(backups, state_disk, clock),
         metrics=[partial(database_metrics, core.records, core.records.gate, backups)],
         periodic=periodic,

@@ -117,7 +117,7 @@ class DatabaseCleaner:
         """
         async with (
             self._backups.exclusive(_WORK, data=self._maintenance_lock.describe(_WORK)),
-            self._maintenance_lock.hold(_WORK, frees_space=True) as lock,
+            self._maintenance_lock.hold(_WORK, frees_space=True, searches=True) as lock,
         ):
             plan = await self.plan()
             if expected is not None and expected != plan.plan:

@@ -39,6 +39,7 @@ from agent.files.wire import (
     Totals,
     TrashEntry,
 )
+from agent.heads.patient_peers import PatientPeers
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result, invalid_field
 from agent.web.request.plans import allow_plan_of_files, plan_meta
@@ -150,9 +151,9 @@ async def _find_rollbacks(
 
 
 @Route(SEARCH_PROGRESS, RouteAccess.KNOWN_HEAD)
-async def show_progress(request: RequestContext, files: FileService) -> Result[Progress | None]:
+async def show_progress(request: RequestContext, files: FileService, peers: PatientPeers) -> Result[Progress | None]:
     """Show the progress of a running scan or removal of unused files, or null."""
-    return Result(files.progress)
+    return Result(peers.progress or files.progress)
 
 
 @Route(LIST_REFERENCES, RouteAccess.KNOWN_HEAD, parameters=("filename",))
@@ -266,6 +267,7 @@ def routes(
     references: References,
     platform: PlatformObjects,
     rollbacks: ListRollbackNeeds,
+    searching_peers: PatientPeers,
     live: LiveConfig,
 ) -> list[Route]:
     """Return the routes of the file store."""
@@ -273,7 +275,7 @@ def routes(
         list_unused.bind(files),
         remove_unused.bind(files, rollbacks),
         remove_named.bind(disks, files, rollbacks, live),
-        show_progress.bind(files),
+        show_progress.bind(files, searching_peers),
         list_references.bind(disks, references, live),
         tell_texts.bind(references),
         accept_empty.bind(platform, live),

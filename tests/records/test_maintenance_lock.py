@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, TypeVar
 
 import pytest
@@ -16,6 +16,7 @@ from typing_extensions import override
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.records.maintenance_lock import (
     LOCK_TTL,
+    LONGEST_STEP,
     MAINTENANCE_LOCK,
     LockRecord,
     MaintenanceLock,
@@ -27,6 +28,7 @@ from agent.records.record_store import ABSENT, Put
 from tests.base.skipping_loop import without_waiting
 from tests.support.examples import scale_examples
 from tests.support.fakes.clock import StillClock
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_store import MemoryStore
 
 T = TypeVar("T")
@@ -397,3 +399,52 @@ class Workers(RuleBasedStateMachine):
 
 TestWorkers = Workers.TestCase
 TestWorkers.settings = settings(max_examples=scale_examples(40), stateful_step_count=30)
+
+
+async def pass_time(heads: Heads, rival: MaintenanceLock, seconds: float) -> bool:
+    """Let another head ask for the lock every ten seconds. Returns whether it got it."""
+    for _ in range(int(seconds // 10)):
+        await asyncio.sleep(10)
+        heads.clock.move(10)
+        with suppress(Conflict):
+            await rival.acquire("remove unused files")
+            return True
+    return False
+
+
+@without_waiting
+async def test_a_long_search_keeps_the_lock_but_not_for_ever() -> None:
+    heads = Heads()
+    rival = heads.start(B)
+    async with heads.start(A).hold("remove unused files", searches=True) as lock:
+        for _ in range(2):
+            assert not await pass_time(heads, rival, LONGEST_STEP - LOCK_TTL)
+            await lock.renew()
+        assert await pass_time(heads, rival, LONGEST_STEP + 2 * LOCK_TTL)
+        with pytest.raises(Conflict, match="taken over"):
+            await lock.renew()
+
+
+@without_waiting
+async def test_other_work_loses_the_lock_after_a_minute_and_nothing_renews_a_released_one() -> None:
+    heads = Heads()
+    async with heads.start(A).hold("remove unused files", searches=True):
+        await asyncio.sleep(LOCK_TTL)
+    await asyncio.sleep(LOCK_TTL)
+    assert asyncio.all_tasks() == {asyncio.current_task()}
+    async with heads.start(A).hold("evict a head"):
+        assert await pass_time(heads, heads.start(B), 2 * LOCK_TTL)
+
+
+async def test_a_renewal_whose_answer_was_lost_does_not_cost_the_lock() -> None:
+    store = InterleavedStore(backend="etcd")
+
+    async def lose_answer() -> None:
+        raise Unavailable("no answer")
+
+    async with MaintenanceLock(store, A, StillClock(), lambda _: False).hold("clean the database") as lock:
+        store.race("after commit", Kind.LOCK, lose_answer)
+        with pytest.raises(Unavailable):
+            await lock.renew()
+        await lock.renew()
+        assert (await store.body(Kind.LOCK, MAINTENANCE_LOCK))["beat"] == 2

@@ -8,6 +8,7 @@ import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, NamedTuple, NoReturn, ParamSpec
 
@@ -18,6 +19,7 @@ from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, WritesPaused
 from agent.base.jobs.monitor import FAILURE_MEMORY, JobFailed, JobMonitor
 from agent.base.jobs.outage import Outage
+from agent.base.jobs.shutdown import STOPPING
 from agent.base.probe import PROBE_INTERVAL
 from agent.base.text.advice import Message, Worded
 
@@ -57,6 +59,8 @@ class Loop(Struct):
     failure_code: str = ""
     failures: int = 0
     overruns: int = 0
+    last_progress: float = -math.inf
+    """When its work last ended a slow step. See `note_progress`."""
     may_wait: bool = False
     """Its work waits for the store or another head. A restart of the agent would not end that, so it is never stuck."""
     max_retry_delay: float = math.inf
@@ -79,8 +83,17 @@ class Loop(Struct):
         self.interval, self.stall_timeout = interval, _default_stall_timeout(interval)
 
     def is_overdue(self, now: float) -> bool:
-        """Return whether the last run was longer ago than `stall_timeout`."""
-        return now - self.last_run > self.stall_timeout
+        """Return whether the last run, and the last progress, were longer ago than `stall_timeout`."""
+        return now - max(self.last_run, self.last_progress) > self.stall_timeout
+
+
+_RUNNING = ContextVar[Loop | None]("loop", default=None)
+
+
+def note_progress() -> None:
+    """Tell the loop that runs this work, if any, that a step has ended which may take minutes on a healthy head."""
+    if loop := _RUNNING.get():
+        loop.last_progress = asyncio.get_running_loop().time()
 
 
 class Loops:
@@ -133,6 +146,7 @@ class Loops:
         wake = wake or asyncio.Event()
         outage = Outage()
         failures = 0
+        _RUNNING.set(loop)
         await asyncio.sleep(delay)
         while True:
             started = now()
@@ -146,7 +160,8 @@ class Loops:
             loop.record_run(now(), error)
             failures = failures + 1 if error else 0
             took = now() - started
-            has_overrun = took > loop.interval and not isinstance(result, Pause)
+            last_step = now() - max(started, loop.last_progress)
+            has_overrun = last_step > loop.interval and not isinstance(result, Pause)
             if has_overrun:
                 loop.overruns += 1
             _log_run(loop, error, outage)
@@ -211,7 +226,7 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
     if error is None:
         if outage.end():
             log.info("Periodic work recovered", loop=loop.name)
-    elif isinstance(error, WritesPaused):  # An operator has asked for it, and the change has its own lines.
+    elif isinstance(error, WritesPaused) or error.code == STOPPING:  # An operator has asked for it. It has its lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
     else:
         # A lost quorum is one cause, although its reason changes with the age of the records.

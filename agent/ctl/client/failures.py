@@ -43,14 +43,20 @@ _EXIT_STATUSES = {401: ExitStatus.DENIED, 403: ExitStatus.DENIED, 422: ExitStatu
 
 
 def connection_error(
-    err: OSError | http.client.HTTPException, agent: AgentEndpoint, doing: Text, timeout: float = DEFAULT_TIMEOUT
+    err: OSError | http.client.HTTPException,
+    agent: AgentEndpoint,
+    doing: Text,
+    timeout: float = DEFAULT_TIMEOUT,
+    *,
+    may_go_on: bool = False,
 ) -> CliError:
-    """Return the CliError for a request without an answer."""
+    """Return the CliError for a request without an answer. `may_go_on` says that it removes something."""
     if isinstance(err, PermissionError):
         reason = f"{agent.socket} is not open to you: become root, or a member of the group clusterware-admin"
         return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.DENIED)
     if isinstance(err, TimeoutError):
-        reason = f"no answer within {agent.timeout or timeout:g} s. The agent may continue. To wait longer: --timeout"
+        outcome = "The agent may continue, so the removal may go on" if may_go_on else "The agent may continue"
+        reason = f"no answer within {agent.timeout or timeout:g} s. {outcome}. To wait longer: --timeout"
         return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
     why = getattr(err, "strerror", None) or str(err) or "no answer"
     origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""

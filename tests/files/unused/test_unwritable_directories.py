@@ -132,7 +132,9 @@ async def test_no_command_is_offered_while_a_running_head_gives_no_answer(root, 
     put(root, "old/a.iso")
     heads = {"me": Head("key"), "other": Head("key", url="https://other", version=__version__)}
     members = ClusterMembers("cluster", "me", heads, {}, 1, frozenset())
-    other_heads = OtherHeads(MemoryPeers({}), lambda: members, SimpleNamespace(is_gone=lambda uid: is_gone))
+    other_heads = OtherHeads(
+        MemoryPeers({}), MemoryPeers({}), lambda: members, SimpleNamespace(is_gone=lambda uid: is_gone)
+    )
     assert bool(list_grants(await plan(root, ["old"], other_heads=other_heads))) == is_gone
 
 

@@ -59,7 +59,7 @@ def application(
 ) -> ApiApplication:
     """Return the application of these routes. Only X-Head and `?scope=cluster` need `peers` and `list_heads`."""
     streams = EventStreams() if streams is None else streams
-    cluster = ClusterAccess(peers, list_heads, staleness, removal=lambda: None, clock_problem=lambda: None)
+    cluster = ClusterAccess(peers, peers, list_heads, staleness, removal=lambda: None, clock_problem=lambda: None)
     on_stop = (lambda: None) if connections is None else connections.close
     return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), ConnectionLimits(), streams, on_stop)
 

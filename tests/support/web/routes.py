@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from importlib import import_module
 from inspect import signature
+from types import SimpleNamespace
 
 from agent.compat.routes import with_old_names
 from agent.config import Config, LiveConfig
@@ -55,6 +56,7 @@ def agent_routes(**objects: object) -> list[Route]:
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
     objects.setdefault("rollbacks", no_rollback_needs)
+    objects.setdefault("searching_peers", SimpleNamespace(progress=None))
     routes = []
     for name in _MODULES:
         make = import_module(f"agent.{name}").routes

@@ -8,14 +8,16 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from uuid import uuid4
 
+from agent.files.references.texts.other_heads import NoAnswer
+
 
 @dataclass(frozen=True)
 class SharedSearch:
     """`search_id` is random, so a scan that a head starts after it has seen the ID is newer than the command."""
 
     search_id: str
-    unanswered: set[str] = field(default_factory=set)
-    """The uids of the heads that gave no answer. They are not asked again: each attempt may wait for a timeout."""
+    unanswered: dict[str, NoAnswer] = field(default_factory=dict)
+    """The heads that gave no answer, by uid. They are not asked again: each attempt may wait for a timeout."""
 
 
 _CURRENT = ContextVar[SharedSearch | None]("shared search", default=None)
