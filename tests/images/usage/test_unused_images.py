@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import AsyncIterator
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -222,3 +224,25 @@ async def test_files_that_only_free_text_keeps_are_listed_with_the_field(site: I
 def test_a_short_part_of_a_name_means_no_uid_by_chance(key: str, found: list[str]) -> None:
     images = ImagesByKey([Record(Kind.IMAGE, "1" * 32, 1, {}, "a1"), Record(Kind.IMAGE, "ab" * 16, 1, {}, "b")])
     assert sorted({str(image.name) for image in images.find(key)}) == found
+
+
+@pytest.mark.parametrize("is_booted", [False, True])
+async def test_the_usage_measures_the_files_of_a_directory_together(
+    site: ImageSite, monkeypatch: pytest.MonkeyPatch, *, is_booted: bool
+) -> None:
+    for number in range(60):
+        site.write(f"tree/{number % 3}/{number}.img")
+    await site.add_image("tree", content={"filename": "tree"})
+    if is_booted:
+        await site.add_bootconfig("boot", image="tree")
+    measured = []
+    real_stat = os.stat
+
+    def stat(path, **options):
+        if found := re.fullmatch(r"(\d+)\.img", str(path)):
+            measured.append(int(found[1]) % 3)
+        return real_stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", stat)
+    await site.answer("GET", "/head/files/usage")
+    assert {len(list(files)) % 20 for _, files in groupby(measured)} == {0}
