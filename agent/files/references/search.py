@@ -50,6 +50,12 @@ class ReferenceSearch:
         """The files that the objects describe without a `filename`."""
         return UntracedFiles(self.objects)
 
+    @property
+    def has_gaps(self) -> bool:
+        """Whether the scan has left out files that a plain scan would list, or has met an I/O error."""
+        skipped = {directory.filename for directory in self.scan.skipped}
+        return bool(self.incomplete or skipped.difference(self.scan.denied, self.scan.mounts))
+
     def list_unscanned(self) -> list[str]:
         """Return the directories that may have more files than the scan has found."""
         return [*self.incomplete, *(directory.filename for directory in self.scan.skipped)]

@@ -71,7 +71,7 @@ class UsageService:
         """Return the unused images after a search, the files that only they keep, and the space of those files."""
         snapshot = await self._watch.observe(cached=True, search=search)  # The search has just asked the platform.
         files = await asyncio.to_thread(find_files, snapshot.unused, search)
-        return snapshot, files, await self._files.space.find_removable(files.keepers)
+        return snapshot, files, await self._files.space.find_removable(files.keepers, search)
 
 
 def _list_image_files(objects: Sequence[StoredObject]) -> list[str]:

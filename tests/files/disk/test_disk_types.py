@@ -90,9 +90,11 @@ async def test_the_size_leaves_out_shared_extents(root: Path, files: LocalFileSt
     facts = await files.stat_files(["copy", "changed", "other"])
     assert [file.allocated for file in facts] == [size] * 3
     assert [look.shared_bytes for look in await files.inspect_files(facts)] == [size, size * 3 // 4, 0]
-    space = FilesSetup(files).service.space
+    setup = FilesSetup(files)
+    space = setup.service.space
+    search = await setup.all_references.search()
     assert await space.count(["image"], ["copy"], ["changed", "other"]) == [size, 0, size + size // 4]
-    assert (await space.find_removable(["copy", "changed"])).freed_by(["copy", "changed"]) == size // 4
+    assert (await space.find_removable(["copy", "changed"], search)).freed_by(["copy", "changed"]) == size // 4
     assert await files.move_to_trash(facts) == [None] * 3
     assert {file.filename: file.size for file in await files.list_trash()} == {
         "copy": 0,
