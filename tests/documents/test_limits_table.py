@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from agent.base import checksums
+from agent.base.api.endpoint import LONGEST_CLEANUP
 from agent.base.text import token_file
 from agent.cluster.etcd_member.settings import QUOTA_BYTES
 from agent.cluster.join.server import MAX_HEADS
@@ -27,6 +28,7 @@ from agent.files.references.texts import unscanned
 from agent.files.references.words import readings, scanner
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
+from agent.heads.patient_peers import LONGEST_SEARCH
 from agent.heads.sole_files import MAX_SOLE_FILES
 from agent.images.objects import schemas as object_schemas
 from agent.images.prune.pruned_records import MAX_PRUNES
@@ -35,6 +37,7 @@ from agent.log.facts import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, MAX_RELAYED_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
+from agent.records.maintenance_lock import LONGEST_STEP
 from agent.records.record_schema import MAX_ERRORS
 from agent.services import routes as services
 from agent.services.actions import request as action_request
@@ -162,6 +165,9 @@ LIMITS = {
     ),
     "one search: memory of the agent, and processor time": (budget.MAX_MEMORY, budget.MAX_PROCESSOR_TIME),
     "files below `[files] unsearched` that a scan lists": MAX_UNSEARCHED_FILES,
+    "wait of a cleanup for one search of another head": LONGEST_SEARCH,
+    "wait of `cw-headctl`, or of a head that forwards the request, for a whole cleanup": LONGEST_CLEANUP,
+    "one step of a cleanup, during which its lock renews itself": LONGEST_STEP,
     "wait of `files rm`, `images prune` or `database clean` for another cleanup": cleanup_wait.DEFAULT_WAIT,
     "kept files whose sizes `files unused` adds up": MAX_MEASURED,
 }

@@ -13,10 +13,12 @@ from agent.base.jobs.loops import (
     Loop,
     Loops,
     Pause,
+    note_progress,
     retry_delay,
     run_forever,
     seconds_until_next,
 )
+from agent.base.jobs.shutdown import STOPPING
 from agent.records.commit_gate import CommitGate
 from tests.base.skipping_loop import VirtualLoop
 from tests.support.logs import log_lines
@@ -256,3 +258,38 @@ def test_wake_ups_during_a_rest_share_the_next_run(took: float, starts: list[flo
 
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         assert runner.run(run()) == pytest.approx(starts)
+
+
+@pytest.mark.parametrize(("steps", "is_fault"), [([500] * 20, False), ([500, 9000], True)])
+def test_many_slow_steps_are_no_fault_but_one_that_hangs_is(steps, is_fault):
+    async def run():
+        now = asyncio.get_running_loop().time
+        loops = Loops(DISKS)
+        loop = loops.add("trash", 600)
+        overdue = []
+
+        async def work():
+            for seconds in steps:
+                note_progress()
+                await asyncio.sleep(seconds)
+                overdue.append(loop.is_overdue(now()))
+
+        task = asyncio.create_task(loops.run_periodically(loop, work))
+        await asyncio.sleep(sum(steps) + 0.1)
+        task.cancel()
+        return any(overdue), bool(loop.overruns)
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        assert runner.run(run()) == (is_fault, is_fault)
+
+
+async def test_work_that_a_stop_ends_is_no_warning():
+    done = asyncio.Event()
+
+    async def work():
+        done.set()
+        raise Unavailable("this agent is stopping", code=STOPPING)
+
+    with log_lines() as lines:
+        await run_until(work, Loops(DISKS).add("trash", 600), done)
+    assert [line for line in lines if line["log_level"] == "warning"] == []
