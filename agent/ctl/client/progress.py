@@ -11,6 +11,7 @@ from agent.base.text.advice import Text
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError
+from agent.ctl.display.output import name_head
 from agent.ctl.display.progress import show_polled
 
 if TYPE_CHECKING:
@@ -35,4 +36,6 @@ def _request_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer]) -> Prog
         return Progress(0, 0)
     if isinstance(answer, list):  # The steps of a join, which count nothing.
         return Progress(0, 0, answer[-1].step)
+    if isinstance(answer, Progress) and answer.step and agent.head:  # Nothing else tells whose turn it is.
+        return Progress(answer.done, answer.total, f"on {name_head(agent.head)}: {answer.step}")
     return answer

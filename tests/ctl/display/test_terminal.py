@@ -15,7 +15,17 @@ import pytest
 
 from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.earlier_agents import without_plan
-from tests.support.ctl.running import FAILED_UNIT, ROOT, down_head, evicted, files, service
+from tests.support.ctl.running import (
+    FAILED_UNIT,
+    ROOT,
+    THREE_HEADS,
+    TWO,
+    down_head,
+    evicted,
+    files,
+    heads_answer,
+    service,
+)
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -56,6 +66,25 @@ def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
         seen.set()
         assert session.wait() == 0
     assert session.output.endswith("\x1b[2KNo file is unused.\r\n")
+
+
+@pytest.mark.release
+def test_the_progress_of_another_head_names_it(tmp_path: Path) -> None:
+    seen = threading.Event()
+
+    def answer(_: Request) -> Envelope:
+        seen.wait(20)
+        return files([])
+
+    answers: Answers = {
+        "GET /heads": heads_answer(THREE_HEADS),
+        "DELETE /head/files/unused?dry_run=1": answer,
+        "GET /head/files/progress": ok({"done": 0, "total": 0, "step": "scan"}),
+    }
+    with scripted(tmp_path, answers) as agent, at_terminal(agent.socket, "--head", TWO, "files", "rm") as session:
+        session.expect("remove the unused files, on rack-b: scan, ")
+        seen.set()
+        assert session.wait() == 0
 
 
 @pytest.mark.release
