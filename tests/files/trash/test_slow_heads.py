@@ -218,3 +218,17 @@ async def test_one_search_serves_the_ids_that_waited_for_it_but_no_later_one():
     for name in ("first", "second", "third"):
         await requested.run_once(name)
     assert len(searches) == 2
+
+
+async def test_a_command_waits_for_its_own_search_but_not_again_for_that_of_another():
+    turns = asyncio.Queue()
+    requested = RequestedSearches(turns.get)
+    first = [asyncio.create_task(requested.run_once("first")) for _ in range(2)]
+    done, _ = await asyncio.wait(first, timeout=0.01)
+    assert not done
+    second = asyncio.create_task(requested.run_once("second"))
+    turns.put_nowait(None)
+    await asyncio.gather(*first)
+    await asyncio.wait_for(requested.run_once("first"), 5)
+    assert not second.done()
+    second.cancel()

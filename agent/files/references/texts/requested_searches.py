@@ -16,6 +16,7 @@ class RequestedSearches:
         self._search = search
         self._lock = asyncio.Lock()
         self._waiting_ids: list[str] = []
+        self._running_ids: set[str] = set()
         self._answered_ids = deque[str](maxlen=_MAX_REMEMBERED_IDS)
 
     def forget(self) -> None:
@@ -24,6 +25,8 @@ class RequestedSearches:
 
     async def run_once(self, search_id: str) -> None:
         """Search, unless that was done for this ID and with all that this head knows."""
+        if search_id in self._answered_ids and search_id not in self._running_ids:
+            return  # It need not wait for the search of another command.
         self._waiting_ids.append(search_id)
         try:
             async with self._lock:
@@ -33,9 +36,12 @@ class RequestedSearches:
             self._waiting_ids.remove(search_id)
 
     async def _run(self) -> None:
-        self._answered_ids.extend(set(self._waiting_ids))  # Before the search, so that a change during it resets this.
+        self._running_ids = set(self._waiting_ids)
+        self._answered_ids.extend(self._running_ids)  # Before the search, so that a change during it resets this.
         try:
             await self._search()
         except BaseException:
             self.forget()
             raise
+        finally:
+            self._running_ids = set()
