@@ -23,6 +23,11 @@ class Blocker(NamedTuple):
         """The problem and what follows from it."""
         return f"{self.problem}, so files that nodes boot may look unused"
 
+    @property
+    def reason_to_keep(self) -> str:
+        """Follows the name of anything that stays because of it."""
+        return f"may be needed: {self.path} {self.problem}"
+
     def describe(self) -> KeptFile:
         """Return it as an answer has it."""
         return KeptFile.of(self.path, Message("{}. To fix that, {}", self.effect, self.remedy))

@@ -45,7 +45,7 @@ class PlaceChecks:
         if self._is_witness() or not self._live.config.files.depends_on_menus:
             return DoctorCheckResult([])
         is_current, omitted = await asyncio.gather(self._refresh(), self._find_omitted_roots())
-        findings = [*check_blockers(self._files.totals.blockers), *map(describe_omitted_root, omitted or ())]
+        findings = [*check_blockers(self._files.totals.menu_blockers), *map(describe_omitted_root, omitted or ())]
         return DoctorCheckResult(findings, is_complete=is_current and omitted is not None)
 
     async def _refresh(self) -> bool:
@@ -55,7 +55,7 @@ class PlaceChecks:
             async with asyncio.timeout(0.8 * CHECK_TIMEOUT):
                 if not totals.succeeded:
                     await self._files.first_scan.wait()
-                if totals.failure is None and await self._texts.take_stamp(totals.blockers) != totals.menu_stamp:
+                if totals.failure is None and await self._texts.take_stamp(totals.menu_blockers) != totals.menu_stamp:
                     await self._search_again()
                 return totals.failure is None
         return False

@@ -35,6 +35,9 @@ async def test_the_previous_release_lists_restores_and_empties_the_trash(tmp_pat
     with started_from_tree(config, previous_tree(tmp_path)) as previous:
         assert previous.heard() == {"READY": "1"}, previous.log
         assert await previous.data("GET", "/head/files/trash") == trash
+        assert list(previous.store.glob(".trash/head-*"))
+        findings = (await previous.data("GET", "/head/doctor"))["findings"]
+        assert {one["level"] for one in findings if one["check"] == "trash"} == {"ok"}
 
         await previous.data("POST", "/head/files/restore", {"filenames": ["a.iso", "tree/c.img"]})
         deleted = await previous.data("DELETE", "/head/files/trash")

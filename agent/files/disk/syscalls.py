@@ -1,4 +1,4 @@
-"""System calls that Python does not have: renameat2, fallocate, statfs, inode attributes and extents."""
+"""System calls that Python does not have: renameat2, fallocate, statfs, statx, inode attributes and extents."""
 
 from __future__ import annotations
 
@@ -13,12 +13,17 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 _LIBC.renameat2.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_char_p, ctypes.c_uint)
 _LIBC.fstatfs.argtypes = (ctypes.c_int, ctypes.c_char_p)
 _LIBC.fallocate64.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+_LIBC.statx.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_uint, ctypes.c_char_p)
 _RENAME_NOREPLACE = 1
 _FALLOC_FL_KEEP_SIZE = 1
 
 EXT4, TMPFS, XFS, BTRFS = 0xEF53, 0x01021994, 0x58465342, 0x9123683E
 NFS, CIFS, SMB2 = 0x6969, 0xFF534D42, 0xFE534D42
 """Values of f_type (statfs(2))."""
+
+_AT_EMPTY_PATH = 0x1000
+_STATX_BTIME = 0x800
+_STATX = struct.Struct("=I76xqI164x")  # the fields that are known, and the birth in seconds and nanoseconds
 
 _FS_IOC_FSGETXATTR = 0x801C581F
 _FSXATTR = struct.Struct("=IIIII8x")  # flags, extent size, extents, project, copy-on-write extent size
@@ -64,6 +69,15 @@ def filesystem_type(fd: int) -> int:
     buffer = ctypes.create_string_buffer(256)
     _raise_on_error(_LIBC.fstatfs(fd, buffer))
     return int.from_bytes(buffer.raw[: ctypes.sizeof(ctypes.c_long)], "little") & 0xFFFFFFFF
+
+
+def birth_time(fd: int) -> int | None:
+    """Return when an open file was created, in nanoseconds, or None if its file system does not tell."""
+    buffer = ctypes.create_string_buffer(_STATX.size)
+    if _LIBC.statx(fd, b"", _AT_EMPTY_PATH, _STATX_BTIME, buffer) != 0:
+        return None
+    known, seconds, nanoseconds = _STATX.unpack(buffer.raw)
+    return seconds * 10**9 + nanoseconds if known & _STATX_BTIME else None
 
 
 def sync_filesystem(fd: int) -> None:

@@ -42,6 +42,8 @@ class ReferenceSearch:
     of_host: HostReferences = field(default_factory=HostReferences)
     blockers: Sequence[Blocker] = ()
     """While there is one, any file may be needed. Only a person who names a file may remove it."""
+    menu_blockers: Sequence[Blocker] = ()
+    """Those of them that are unread menus."""
     menu_stamp: Hashable = None
     """See `HostTexts.take_stamp`."""
 

@@ -103,7 +103,7 @@ class AccessAdviser:
         if tables := search.of_host.unread:
             return {top: f"may be mounted or exported by {tables[0].filename}, which {tables[0].explanation}"}
         if blockers := search.blockers:
-            return {top: f"may be needed by {blockers[0].path}, which {blockers[0].problem}"}
+            return {top: blockers[0].reason_to_keep}
         keepers = await asyncio.to_thread(_find_in_search, search, top, unneeded, overrule=overrule)
         keepers |= await asyncio.to_thread(_find_host_entries, search, top, overrule=overrule)
         private = _below(top, search.scan.denied)

@@ -101,6 +101,17 @@ async def remove_and_restore(root: Path, filename: str) -> None:
     assert present(root) == {filename}
 
 
+async def notice_each_other() -> None:
+    """The server and two clients use one directory."""
+    uids = {STORE: "a" * 32, OTHER_CLIENT: "b" * 32, SERVER: "c" * 32}
+    for root, uid in uids.items():
+        with closing(LocalFileStore(DISKS, root)) as files:
+            await files.renew_marker(uid, "head")
+    for root, uid in uids.items():
+        with closing(LocalFileStore(DISKS, root)) as files:
+            assert set(await files.find_other_heads(uid)) == set(uids.values()) - {uid}
+
+
 async def work_with_fewer_means() -> None:
     """Work on ext4 with leases switched off, and on NFS as a user who may not link the file."""
     Path("/proc/sys/fs/leases-enable").write_text("0")
@@ -131,6 +142,7 @@ async def main() -> None:
     await copy("copies/a.img")
     await expire("copies/a.img")
     assert present(STORE) == {uploaded, "old.iso", "former.img", "young.iso"}
+    await notice_each_other()
     await work_with_fewer_means()
 
 
