@@ -49,8 +49,8 @@ REMOVED_ETCD_PANICS = (  # etcd-io/etcd#21966: any head may ask the member for i
     "|^head3: .*Service failed.*failed to find local ID"
 )
 NOT_RHEL = "these heads have Debian"
-ALTERNATIVES = {"how-to/ansible.md", "how-to/existing-site.md"}
-"""The pages that do what another one does. test_ansible.py and test_existing_site.py run these."""
+ALTERNATIVES = {"how-to/ansible.md", "how-to/existing-site.md", "how-to/move-the-store.md"}
+"""The pages that are no part of a first month. Each has a test of its own, named after it."""
 
 
 def test_the_first_month(tmp_path):
