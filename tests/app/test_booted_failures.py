@@ -10,8 +10,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.files.disk.killing import kill_at_first_removal
-from tests.support.heads import Head
+from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.machine.file_trees import fill
 
 pytestmark = pytest.mark.release
 
@@ -165,3 +166,26 @@ def test_a_clean_that_is_killed_leaves_a_sound_database(fresh: Callable[[], Head
     wait_for(lambda: one.api("GET", "/readyz").status == 200, "the agent to be ready")
     assert len(one.api("GET", "/images").data) == 30
     assert one.api("POST", "/database/clean").status == 200
+
+
+def test_a_full_xfs_with_the_database_can_be_cleared_after_a_restart(heads: Heads) -> None:
+    one = heads.boot("full-xfs", store_disk="xfs", store_size="320M")
+    try:
+        one.configure()
+        one.run("mkdir", f"{one.store}/.state")
+        one.run("mount", "--bind", f"{one.store}/.state", "/var/lib/clusterware-head-agent")
+        one.start_agent()
+        _write_store(one, 2, 8 * 2**20)
+        _refer(one, "00000.img")
+        wait_for(lambda: one.api("GET", "/head/files/unused").data, "the files to be old enough")
+        one.stop_agent()
+        fill(one.path(one.store), ".ballast")
+        one.systemctl("start", UNIT)
+
+        one.run("cw-headctl", "files", "rm", "--yes", "--force")
+        one.run("cw-headctl", "files", "empty-trash", "--yes")
+
+        assert (_in_store(one), _in_trash(one)) == ({"00000.img"}, set())
+        wait_for(lambda: one.api("POST", "/images", {"name": "next"}).status == 201, "a change to succeed")
+    finally:
+        heads.shut_down(one)

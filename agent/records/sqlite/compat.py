@@ -9,7 +9,7 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from agent.records.sqlite.database_file import connect
+from agent.records.sqlite.database_file import OpenMode, connect
 from agent.records.sqlite.schema import check_database
 
 LACKS_STRICT = sqlite3.sqlite_version_info < (3, 37)
@@ -17,11 +17,11 @@ LACKS_STRICT = sqlite3.sqlite_version_info < (3, 37)
 _IS_STRICT = "type = 'table' AND sql GLOB '*) STRICT*'"
 
 
-def convert_database(path: Path, *, exclusive: bool) -> None:
+def convert_database(path: Path, mode: OpenMode) -> None:
     """Make a database readable for this SQLite. Raises DatabaseDamaged, and does not change the file."""
     if not LACKS_STRICT:
         return
-    with connect(path, "open", exclusive=exclusive, ignore_schema_errors=True) as connection:
+    with connect(path, "open", mode, ignore_schema_errors=True) as connection:
         if connection.execute(f"SELECT 1 FROM sqlite_master WHERE {_IS_STRICT}").fetchall():
             connection.execute("BEGIN IMMEDIATE")
             remove_strict(connection)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import sqlite3
+import tempfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Literal
 from urllib.parse import quote
 
 import structlog
@@ -17,7 +19,7 @@ from agent.base.disks.durable_files import fsync_path
 from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
 from agent.base.host.versions import describe_unsupported
-from agent.records.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
+from agent.records.sqlite.sqlite_errors import DiskFull, translate_os_error, translate_sqlite_error
 
 log = structlog.get_logger()
 
@@ -37,8 +39,16 @@ PRAGMAS = (
 )
 """Settings of every connection: durable commits, foreign keys, no trust in the file, and a log that shrinks."""
 
-EXCLUSIVE_PRAGMA = "PRAGMA locking_mode = EXCLUSIVE"
-"""Lets one connection work without a shared memory file. A full disk has no room for that file."""
+OpenMode = Literal["rw", "ro", "exclusive", "immutable"]
+"""How a connection opens a database. The last two are for a full disk (https://sqlite.org/wal.html, sections 5 and 8).
+
+`exclusive` needs no shared memory file, but admits no second connection. It still creates the write-ahead log, which
+SQLite deletes at each close. ext4 has inodes set aside for that empty file, whereas XFS needs free blocks.
+`immutable` creates no file, and only reads.
+"""
+
+MIN_FREE_SPACE = 4 * 2**20
+"""Free bytes below which the disk of the database counts as full."""
 
 _REPLACED_MARK = ".before-restore-"
 """Part of the name of a database that a restore has replaced. A time stamp follows."""
@@ -46,9 +56,20 @@ _REPLACED_MARK = ".before-restore-"
 _COMPANION_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
-def sqlite_uri(path: Path, mode: str = "rw") -> str:
-    """Return the URI to open an existing database."""
-    return f"file:{quote(str(path))}?mode={mode}"
+def sqlite_uri(path: Path, mode: OpenMode) -> str:
+    """Return the URI to open an existing database. Raises OSError, and DiskFull if the mode would hide commits."""
+    location = f"file:{quote(str(path))}"
+    if mode != "immutable":
+        return f"{location}?mode={'ro' if mode == 'ro' else 'rw'}"
+    # SQLite would ignore these files, and the database is complete only without them.
+    if any(file_presence.lexists(companion_path(path, suffix)) for suffix in ("-wal", "-journal")):
+        raise DiskFull.prevents("open")
+    return f"{location}?mode=ro&immutable=1"
+
+
+def list_pragmas(mode: OpenMode) -> tuple[str, ...]:
+    """Return the statements that a new connection begins with."""
+    return ("PRAGMA locking_mode = EXCLUSIVE", *PRAGMAS) if mode == "exclusive" else PRAGMAS
 
 
 def companion_path(path: Path, suffix: str) -> Path:
@@ -58,7 +79,7 @@ def companion_path(path: Path, suffix: str) -> Path:
 
 @contextlib.contextmanager
 def connect(
-    path: Path, action: str, mode: str = "rw", *, exclusive: bool = False, ignore_schema_errors: bool = False
+    path: Path, action: str, mode: OpenMode = "rw", *, ignore_schema_errors: bool = False
 ) -> Iterator[sqlite3.Connection]:
     """Open a connection for the block. Errors in the block become DatabaseDamaged or Unavailable.
 
@@ -72,7 +93,7 @@ def connect(
         ) as connection:
             if ignore_schema_errors:
                 connection.execute("PRAGMA writable_schema = ON")
-            for pragma in (*((EXCLUSIVE_PRAGMA,) if exclusive else ()), *PRAGMAS):
+            for pragma in list_pragmas(mode):
                 connection.execute(pragma)
             yield connection
     except sqlite3.Error as err:
@@ -140,6 +161,17 @@ def free_space(path: Path) -> int:
         return read_disk_usage(path.parent).free
     except OSError:
         return 0
+
+
+def has_room(path: Path) -> bool:
+    """Return whether the disk has the bytes, the inodes and the quota for the database's two companion files."""
+    if free_space(path) < MIN_FREE_SPACE:
+        return False
+    try:
+        with tempfile.TemporaryFile(dir=path.parent), tempfile.TemporaryFile(dir=path.parent):
+            return True
+    except OSError as err:
+        return not isinstance(translate_os_error(err, "open"), DiskFull)
 
 
 def create_private_file(path: Path) -> None:

@@ -27,8 +27,18 @@ class DatabaseDamaged(Unavailable):
 class DiskFull(Unavailable):
     """The disk is full. Reading may still work."""
 
+    @classmethod
+    def prevents(cls, action: str) -> DiskFull:
+        """Return the error. `action` completes "cannot ... the database"."""
+        return cls(f"cannot {action} the database: the disk is full")
+
+
+class NotWritable(Unavailable):
+    """SQLite cannot open, create or change a file. It does not say whether the disk is full or access is denied."""
+
 
 _DISK_FULL_CODES = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE}
+_NOT_WRITABLE_CODES = {sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY}
 _DAMAGE_CODES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 
 _REASONS = {
@@ -52,14 +62,15 @@ def translate_sqlite_error(err: sqlite3.Error, action: str) -> Unavailable:
     name = getattr(err, "sqlite_errorname", "")
     primary = code & 0xFF
     if code in _DISK_FULL_CODES:
-        return DiskFull(f"cannot {action} the database: the disk is full")
+        return DiskFull.prevents(action)
     if primary in _DAMAGE_CODES:
         return DatabaseDamaged.because(f"it is damaged ({name}: {err})", action)
-    return Unavailable(f"cannot {action} the database: {_REASONS.get(primary, str(err))} ({name})")
+    error_type = NotWritable if primary in _NOT_WRITABLE_CODES else Unavailable
+    return error_type(f"cannot {action} the database: {_REASONS.get(primary, str(err))} ({name})")
 
 
 def translate_os_error(err: OSError, action: str) -> Unavailable:
     """Return the error to raise for `err`, without the path. `action` is as in `translate_sqlite_error`."""
     if err.errno in (errno.ENOSPC, errno.EDQUOT):
-        return DiskFull(f"cannot {action} the database: the disk is full")
+        return DiskFull.prevents(action)
     return Unavailable(f"cannot {action} the database: {err.strerror or type(err).__name__}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,15 +13,17 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
-from tests.support.machine.small_disk import SmallDisk, small_disk
+from tests.support.machine.small_disk import RARE_XFS, SmallDisk, small_disk
 from tests.support.machine.sqlite_files import UID, fill
 
 
-@pytest.fixture
-def disk(tmp_path: Path) -> Iterator[SmallDisk]:
-    with small_disk(tmp_path / "disk") as mounted:
+@pytest.fixture(params=["tmpfs", RARE_XFS])
+def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[SmallDisk]:
+    with small_disk(tmp_path / "disk", filesystem=request.param) as mounted:
         yield mounted
 
 
@@ -112,7 +115,7 @@ async def test_a_restore_on_a_full_disk_changes_nothing(disk: SmallDisk, tmp_pat
         with pytest.raises(Unavailable, match="disk is full"):
             await store.restore(tmp_path / "backup")
         assert len(await store.list_records(Kind.IMAGE)) == 3
-    assert sorted(p.name for p in disk.path.iterdir()) == ["agent.db", "filler"]
+    assert sorted(p.name for p in disk.path.glob("[!.]*")) == ["agent.db", "filler"]
 
 
 async def test_a_database_that_cannot_be_written_is_reported(disk: SmallDisk) -> None:
@@ -162,3 +165,70 @@ async def test_a_restore_on_a_full_disk_removes_nothing(disk: SmallDisk, tmp_pat
             await store.restore(tmp_path / "backup.db")
         assert await store.list_references() == {"files/0", "files/1", "files/2"}
     assert replaced.exists()
+
+
+async def leave_database(path: Path, source: Path, files: tuple[str, ...]) -> None:
+    """Leave these files of a running database. With the log, that is a crash, and only the log has the repo."""
+    await fill(source, 1)
+    async with SqliteStore.open(DISKS, source) as store:
+        await store.commit(big(0))
+        for suffix in files:
+            shutil.copy(f"{source}{suffix}", f"{path}{suffix}")
+
+
+@pytest.mark.room
+@pytest.mark.parametrize("disk", ["xfs"], indirect=True)
+@pytest.mark.parametrize("end", ["stop", "crash", "crash without shared memory", "restore"])
+async def test_every_start_on_a_full_xfs_reads_all_records(disk: SmallDisk, tmp_path: Path, end: str) -> None:
+    """XFS needs free blocks to create even an empty file, and SQLite deletes its log when it closes."""
+    path = disk.path / "agent.db"
+    source = tmp_path / "source.db"
+    crashes = {"crash": ("", "-wal", "-shm"), "crash without shared memory": ("", "-wal")}
+    await leave_database(path, source, crashes.get(end, ()))
+    if end == "stop":
+        shutil.copy(source, path)
+    if end == "restore":
+        archive.write(path, archive.read(source).rows, 1)
+    for _ in range(3):
+        disk.fill()
+        async with SqliteStore.open(DISKS, path) as store:
+            assert store.problem is None
+            assert await store.list_references() == {"files/0", "iso/0"}
+            disk.fill()
+            with pytest.raises(Unavailable, match="cannot write to the database: the disk is full"):
+                await store.commit(*(big(n) for n in range(1, 50)))
+            assert await store.list_references() == {"files/0", "iso/0"}
+    async with SqliteStore.open(DISKS, path) as store:
+        disk.free()
+        await store.commit(big(1))
+        assert store.problem is None
+    assert len(archive.read(path).rows) == 3
+
+
+@pytest.mark.parametrize("disk", ["ext4"], indirect=True)
+@pytest.mark.parametrize("spared", [0, 1])
+async def test_records_can_be_read_after_a_start_without_inodes(disk: SmallDisk, spared: int) -> None:
+    path = disk.path / "agent.db"
+    await fill(path, 1)
+    hog = disk.use_up_inodes(spared)
+    async with SqliteStore.open(DISKS, path) as store:
+        with log_lines() as lines:
+            await store.reopen_if_needed()
+        assert lines == []
+        assert await store.list_references() == {"files/0"}
+        shutil.rmtree(hog)
+        await store.reopen_if_needed()
+        assert await store.check_integrity() == []
+
+
+@pytest.mark.parametrize("suffix", ["-wal", "-journal"])
+async def test_a_log_that_cannot_be_opened_is_never_ignored(disk: SmallDisk, tmp_path: Path, suffix: str) -> None:
+    """Without the log, the files of the last commits would look unused. SQLite follows no link to a log."""
+    path = disk.path / "agent.db"
+    await leave_database(tmp_path / "agent.db", tmp_path / "source.db", ("", "-wal"))
+    shutil.copy(tmp_path / "agent.db", path)
+    Path(f"{path}{suffix}").symlink_to(tmp_path / "agent.db-wal")
+    disk.fill()
+    async with SqliteStore.open(DISKS, path) as store:
+        with pytest.raises(Unavailable, match="cannot open the database"):
+            await store.list_references()
