@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 
+from agent.base.disks.usage import DiskUsage
 from agent.files.file_entries import TrashedFile
 
 MIN_TRASH_AGE = 3600.0
@@ -23,3 +25,46 @@ def select_expired(trash: Sequence[TrashedFile], now: int, ttl: float) -> list[T
 def select_for_early_removal(trash: Sequence[TrashedFile], now: int) -> list[TrashedFile]:
     """Return the files that may be deleted early on a full disk, the oldest first."""
     return sorted((file for file in trash if trash_age(file, now) >= MIN_TRASH_AGE), key=lambda file: file.deleted_at)
+
+
+class UsageForecast:
+    """How full the disk will be once it has freed the files that one pass deletes.
+
+    XFS frees the blocks of a file after its deletion has returned, so a measurement can be too high. The size of a
+    file leaves out the extents that it shares, so a calculation can be too high as well. The lower one counts.
+    """
+
+    def __init__(self, usage: DiskUsage, trash: Iterable[TrashedFile], watermark: float) -> None:
+        """`usage` and `trash` are from before the first deletion."""
+        self.measured = usage
+        self.unsettled = 0
+        """The lengths of the files that were deleted early since the last pause. No more than that is pending."""
+        self._watermark = watermark
+        self._used_percent = usage.used_percent
+        self._names_left = Counter[int]()
+        self._sizes = Counter[int]()
+        for file in trash:
+            self._names_left[file.inode] += 1
+            self._sizes[file.inode] += file.size
+
+    @property
+    def is_enough(self) -> bool:
+        """Whether the disk will be no fuller than the watermark. The inodes are only measured."""
+        return max(self._used_percent, self.measured.inodes_used_percent) <= self._watermark
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the last measurement was no higher than the watermark."""
+        return self.measured.percent <= self._watermark
+
+    def note_measured(self, usage: DiskUsage) -> None:
+        """Take a new measurement into account."""
+        self.measured = usage
+        self._used_percent = min(self._used_percent, usage.used_percent)
+
+    def note_deleted(self, files: Iterable[TrashedFile]) -> None:
+        """Subtract the size of each file whose last name was deleted."""
+        for file in files:
+            self._names_left[file.inode] -= 1
+            if self._names_left[file.inode] == 0:
+                self._used_percent -= 100 * self._sizes[file.inode] / max(self.measured.size, 1)

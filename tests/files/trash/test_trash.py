@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
+from agent.files.file_entries import TrashedFile
+from agent.files.trash.expiry import UsageForecast
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.memory_files import MemoryFiles
@@ -176,3 +179,68 @@ async def test_if_references_are_unknown_nothing_expires(setup: FilesSetup, stor
     with pytest.raises(Unavailable):
         await setup.service.trash.maintain()
     assert len(store.trashed) == 1
+
+
+PERCENT = 2**12
+"""Bytes in 1 % of the disk of `trash_in_order`."""
+
+
+async def trash_in_order(setup: FilesSetup, store: MemoryFiles, *names: str) -> None:
+    """Move files to the trash, one in each hour. The disk is at 87 %, and does not show what a deletion frees."""
+    for name in names:
+        await store.move_to_trash(await store.stat_files([name]))
+        await setup.wait(HOUR)
+    store.size = 100 * PERCENT
+    store.full = 87.0
+
+
+def names_in_trash(store: MemoryFiles) -> set[str]:
+    return {name for _, name in store.trashed}
+
+
+async def test_the_early_expiry_stops_when_the_deleted_bytes_suffice(setup: FilesSetup, store: MemoryFiles) -> None:
+    for name in "abc":
+        store.put(name, bytes(5 * PERCENT))
+    await trash_in_order(setup, store, *"abc")
+    await setup.service.trash.maintain()
+    assert names_in_trash(store) == {"b", "c"}
+    await setup.service.trash.maintain()  # A change of an object starts a pass at once.
+    assert names_in_trash(store) == {"b", "c"}
+    store.move(600)
+    setup.clock.move(600)
+    await setup.service.trash.maintain()
+    assert names_in_trash(store) == {"c"}
+
+
+async def test_the_early_expiry_counts_what_has_just_expired(setup: FilesSetup, store: MemoryFiles) -> None:
+    for name in "ab":
+        store.put(name, bytes(5 * PERCENT))
+    await trash_in_order(setup, store, *"ab")
+    setup.set(trash_ttl=2 * HOUR)
+    await setup.service.trash.maintain()
+    assert names_in_trash(store) == {"b"}
+
+
+def test_a_file_counts_as_freed_when_its_last_name_is_deleted() -> None:
+    first = TrashedFile("first", "1", size=5, deleted_at=0, inode=1)
+    second = TrashedFile("second", "1", size=0, deleted_at=0, inode=1)
+    usage = DiskUsage(size=100, free=13, used_percent=87, inodes_used_percent=0)
+    forecast = UsageForecast(usage, [first, second], watermark=85)
+    forecast.note_deleted([first])
+    assert not forecast.is_enough
+    forecast.note_deleted([second])
+    assert forecast.is_enough
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("cause", ["hard link", "reflink", "inodes"])
+async def test_a_deletion_that_does_not_help_does_not_end_the_early_expiry(
+    setup: FilesSetup, store: MemoryFiles, cause: str
+) -> None:
+    shared = 5 * PERCENT if cause == "reflink" else 0
+    store.put("a", bytes(5 * PERCENT), links=2 if cause == "hard link" else 1, shared=shared)
+    store.put("b", bytes(5 * PERCENT))
+    await trash_in_order(setup, store, *"ab")
+    store.inodes_full = 99.0 if cause == "inodes" else 0.0
+    await setup.service.trash.maintain()
+    assert not store.trashed

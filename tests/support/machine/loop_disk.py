@@ -15,11 +15,12 @@ from tests.support.machine.disks import DISKS
 
 _MAKE = {
     "ext4": ("mkfs.ext4", "-q", "-m", "0"),  # no blocks that only root can use
+    "reserved ext4": ("mkfs.ext4", "-q", "-m", "40"),
     "ext3": ("mkfs.ext3", "-q", "-m", "0"),  # it has no fallocate
     "xfs": ("mkfs.xfs", "-q"),
     "btrfs": ("mkfs.btrfs", "-q"),
 }
-_LEAST = {"ext4": 16, "ext3": 16, "xfs": 300, "btrfs": 128, "tmpfs": 8}
+_LEAST = {"ext4": 16, "reserved ext4": 64, "ext3": 16, "xfs": 300, "btrfs": 128, "tmpfs": 8}
 """Megabytes that each type needs at least."""
 
 TYPES = ("ext4", "xfs", "btrfs", "tmpfs")
