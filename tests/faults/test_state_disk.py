@@ -15,6 +15,7 @@ from tests.faults.heads import Head, Site
 from tests.faults.slow_disk import raises_no_alarm
 from tests.support.machine.disk_faults import covered, disconnected, frozen, full, read_only, unanswered
 from tests.support.machine.loop_disk import loop_disk
+from tests.support.machine.small_disk import RARE_XFS
 
 pytestmark = [pytest.mark.bus, pytest.mark.release]
 
@@ -22,9 +23,10 @@ Fault = Callable[[Path], AbstractContextManager[object]]
 
 
 @pytest.fixture
-def state(site: Site) -> Path:
+def state(request: pytest.FixtureRequest, site: Site) -> Path:
     (site.directory / "head0").mkdir()
-    return site.stack.enter_context(loop_disk(site.directory / "head0/state", "ext4"))
+    filesystem = getattr(request, "param", "ext4")
+    return site.stack.enter_context(loop_disk(site.directory / "head0/state", filesystem))
 
 
 @pytest.fixture
@@ -75,6 +77,7 @@ async def test_the_state_disk_is_slow(head: Head, state: Path) -> None:
     await recovers(head)
 
 
+@pytest.mark.parametrize("state", ["ext4", RARE_XFS], indirect=True)
 async def test_the_state_disk_is_full(head: Head, state: Path) -> None:
     with full(state):
         assert (await is_named(head, "the disk is full", "free space"))["subject"] == "state directory"

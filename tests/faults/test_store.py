@@ -16,6 +16,7 @@ from tests.faults.heads import Head, Site
 from tests.faults.slow_disk import raises_no_alarm
 from tests.support.machine.disk_faults import disconnected, frozen, full, read_only, unanswered
 from tests.support.machine.loop_disk import loop_disk
+from tests.support.machine.small_disk import RARE_XFS
 from tests.support.web.http import client
 
 pytestmark = [pytest.mark.bus, pytest.mark.release]
@@ -25,9 +26,10 @@ _numbers = itertools.count()
 
 
 @pytest.fixture
-def store(site: Site) -> Path:
+def store(request: pytest.FixtureRequest, site: Site) -> Path:
     (site.directory / "head0").mkdir()
-    return site.stack.enter_context(loop_disk(site.directory / "head0/store", "ext4"))
+    filesystem = getattr(request, "param", "ext4")
+    return site.stack.enter_context(loop_disk(site.directory / "head0/store", filesystem))
 
 
 @pytest.fixture
@@ -85,6 +87,7 @@ async def test_the_store_is_slow(head: Head, store: Path) -> None:
     await recovers(head)
 
 
+@pytest.mark.parametrize("store", ["ext4", RARE_XFS], indirect=True)
 async def test_the_store_is_full(head: Head, store: Path) -> None:
     with full(store):
         assert (await is_named(head, "the disk is full", "cw-headctl files usage"))["subject"] == "file store"

@@ -8,6 +8,7 @@ import sys
 import tarfile
 from pathlib import Path
 
+import pytest
 from msgspec import to_builtins
 
 from agent.ctl.display.errors import ExitStatus
@@ -15,7 +16,7 @@ from agent.doctor.finding import warning
 from tests.support.agents.daemon import ROOT, configure
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, doctor_report, heads_answer
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
-from tests.support.machine.small_disk import small_disk
+from tests.support.machine.small_disk import RARE_XFS, small_disk
 
 FINDING = json.loads(json.dumps(to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))))
 REPORT = to_builtins(doctor_report(uid=TWO, description="rack-b", version="0.2.0")) | {"findings": [FINDING]}
@@ -120,9 +121,10 @@ def test_a_report_works_without_an_agent(tmp_path: Path) -> None:
     assert "no agent answers" in texts(archive)["this-head/doctor.txt"]
 
 
-def test_a_report_on_a_full_disk_leaves_nothing(tmp_path: Path) -> None:
+@pytest.mark.parametrize("filesystem", ["tmpfs", RARE_XFS])
+def test_a_report_on_a_full_disk_leaves_nothing(tmp_path: Path, filesystem: str) -> None:
     config = configure(tmp_path)
-    with small_disk(tmp_path / "small", kilobytes=1024) as disk:
+    with small_disk(tmp_path / "small", kilobytes=1024, filesystem=filesystem) as disk:
         disk.fill()
         done = ctl(tmp_path / "none", "report", str(disk.path / "r.tar.gz"), "--config", str(config))
         assert not (disk.path / "r.tar.gz").exists()

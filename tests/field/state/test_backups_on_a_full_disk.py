@@ -22,15 +22,15 @@ from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
-from tests.support.machine.small_disk import SmallDisk, small_disk
+from tests.support.machine.small_disk import RARE_XFS, SmallDisk, small_disk
 from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill
 
 pytestmark = pytest.mark.release
 
 
-@pytest.fixture
-def state(tmp_path: Path) -> Iterator[SmallDisk]:
-    with small_disk(tmp_path / "state", kilobytes=32 * 1024) as mounted:
+@pytest.fixture(params=["tmpfs", RARE_XFS])
+def state(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[SmallDisk]:
+    with small_disk(tmp_path / "state", kilobytes=32 * 1024, filesystem=request.param) as mounted:
         yield mounted
 
 
@@ -72,7 +72,8 @@ async def test_clean_works_on_a_disk_that_five_backups_have_filled(state: SmallD
 
 async def test_the_daily_backup_leaves_a_twentieth_of_the_disk_free(state: SmallDisk) -> None:
     """Older backups make room. Something else fills the disk: no backup, and the error has the sizes."""
-    await fill(state.path / "agent.db", 100, 20_000)
+    (state.path / ".padding").unlink(missing_ok=True)
+    await fill(state.path / "agent.db", 100, shutil.disk_usage(state.path).total // 1600)
     async with opened(state.path) as (_, backups, _):
         made = [await backups.create() for _ in range(3)]
         for backup in made:  # Of earlier days.
@@ -99,7 +100,7 @@ async def test_the_only_sound_backup_is_never_removed_to_make_room(state: SmallD
     async with opened(state.path) as (_, backups, _):
         made = await backups.create()
         state.fill()
-        sizes = r"needs up to .* MiB.* 0 B free, and the backups on it occupy .* MiB"
+        sizes = r"needs up to .* MiB.* (0 B|\d+\.0 KiB) free, and the backups on it occupy .* MiB"
         with pytest.raises(Unavailable, match=sizes) as refused:
             await backups.create()
         assert "database remove-backup" in refused.value.reason
