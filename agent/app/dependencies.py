@@ -42,7 +42,7 @@ def list_dependencies(
         Dependency("systemd", _as_async(lambda: services.supervisor.problem), systemd_todo),
         Dependency("database", _as_async(lambda: None if registry.problem else records.problem), database_todo),
         Dependency("database member", _as_async(lambda: database.etcd.problem if database.etcd is not None else None)),
-        Dependency("files", files_problem),
+        Dependency("files", files_problem, lambda: files.todo),
         Dependency("certificate", _as_async(lambda: certificate.problem)),
         Dependency("cluster", _as_async(lambda: registry.problem)),
     )

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import re
 import shutil
 import subprocess
 import time
 from contextlib import AsyncExitStack, closing
+from unittest.mock import Mock
 
 import pytest
 
 from agent.files.disk import head_markers
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.disk.trash_directory import ForeignTrashError, TrashDirectory
 from tests.support.agents.image_site import DAY, image_site
 from tests.support.agents.local_head import uid
 from tests.support.fakes.memory_store import MemoryStore
@@ -167,3 +171,18 @@ async def test_a_named_file_can_be_removed_and_all_is_well_an_hour_after_the_oth
     await one.files.scan()
     assert await list_warnings(one) == []
     assert "blockers" not in (await one.answer("GET", "/head/files/unused"))["meta"]
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        (ForeignTrashError(), "another head may be using this store.*chown -R"),
+        (OSError(errno.ENOSPC, "No space"), "free some space on that disk by hand"),
+    ],
+)
+async def test_status_has_the_next_step_for_a_trash_that_cannot_be_used(tmp_path, monkeypatch, error, advice):
+    async with image_site(tmp_path) as head:
+        monkeypatch.setattr(TrashDirectory, "prepare", Mock(side_effect=error))
+        (finding,) = [one for one in (await head.data("GET", "/head/doctor"))["findings"] if one["check"] == "files"]
+    assert re.match(advice, finding["todo"])
+    assert not re.search(advice, finding["detail"])

@@ -237,5 +237,5 @@ async def test_a_read_only_mount_is_reported_as_such(tmp_path: Path) -> None:
 async def test_a_trash_of_another_user_is_reported_with_the_command(root: Path, files: LocalFileStore) -> None:
     """The user's number changes with a reinstallation, and the disk keeps the old one."""
     (root / ".trash").mkdir(0o700)
-    with as_agent(), pytest.raises(Unavailable, match=r"Another head.*chown -R clusterware-agent: \S+/\.trash"):
+    with as_agent(), pytest.raises(Unavailable, match=r"another head.*chown -R clusterware-agent: \S+/\.trash"):
         await files.prepare_removal()
