@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 
@@ -30,7 +30,6 @@ from agent.cluster.voter_findings import (
     RECOVER,
     advise_running_heads,
     check_members,
-    head_uids,
     list_unchecked,
 )
 from agent.database.state_directory import StateDirectory
@@ -46,13 +45,14 @@ from agent.doctor.finding import (
     warning,
 )
 from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
 from agent.heartbeat.planned_stops import RETURN_TIME, PlannedStops
 from agent.peers.head_registry import HeadRegistry
-from agent.peers.head_status import HeadState
+from agent.peers.head_status import ClusterView, HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 
 MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""
@@ -154,8 +154,43 @@ async def _examine_members(
         if database.records.has_quorum:
             raise
         return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
+    self_uid = heads.self_uid
+    with_agent = {uid: head for uid, head in read_members().heads.items() if head.url}
+    view = heads.cluster_view()
+    up = view.heads_in_state(HeadState.UP)
+    starting = _list_starting(with_agent, view, clock.now())
+    rebooting = stops.list_excused()
+    if _is_regaining_vote(self_uid, with_agent, members, view, clock.now()):
+        rebooting.add(self_uid)
+    can_write = database.records.has_quorum
+    stopped = () if can_write else await running.list_stopped_etcd()
+    answering = await running.list_answering(up.intersection(list_unchecked(members)))
+    findings = check_members(
+        members,
+        with_agent,
+        self_uid,
+        maintenance=view.heads_in_state(HeadState.MAINTENANCE),
+        rebooting=rebooting,
+        up=up,
+        down=view.heads_in_state(HeadState.DOWN),
+        starting=starting,
+        stopped=stopped,
+        answering=answering,
+        can_write=can_write,
+        peer_port=database.config.etcd.peer_port,
+    )
+    findings += await _check_own_etcd(database, interruptions)
+    if _has_healthy_member(self_uid, members) and (versions := await database.etcd.read_versions()):
+        findings += check_etcd_version(versions)
+    # One of two heads removes its etcd member for a reboot. That does not end the warning about two voters.
+    standing = [ALL_VOTERS] if len(with_agent) == 2 else []
+    return DoctorCheckResult(findings, {"members": _summarize_members(members)}, unknown_subjects=standing)
+
+
+def _summarize_members(members: Sequence[EtcdMemberStatus]) -> MembersLine:
+    """Return the report's line about the etcd members."""
     voters = [member for member in members if member.is_voter]
-    line = MembersLine(
+    return MembersLine(
         len(voters),
         sum(bool(member.healthy) for member in voters),
         tuple(
@@ -172,37 +207,32 @@ async def _examine_members(
         ),
         sum(member.is_unchecked for member in voters),
     )
-    with_agent = {uid: head for uid, head in read_members().heads.items() if head.url}
-    statuses = heads.cluster_view().statuses
-    maintenance = [uid for uid, status in statuses.items() if status.state is HeadState.MAINTENANCE]
-    up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
-    down = [uid for uid, status in statuses.items() if status.state is HeadState.DOWN]
-    recently = rfc3339(clock.now() - timedelta(seconds=MAX_START_TIME))
-    starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
-    starting += [uid for uid in up if (statuses[uid].since or "") > recently]
-    self_uid = heads.self_uid
-    rebooting = stops.list_excused()
-    if self_uid in with_agent and self_uid not in head_uids(voters):
-        started = statuses[self_uid].since
-        if has_just_returned(started, with_agent[self_uid].joined, clock.now()):
-            rebooting.add(self_uid)  # One of two heads removes its etcd member for a reboot.
-    can_write = database.records.has_quorum
-    stopped = () if can_write else await running.list_stopped_etcd()
-    answering = await running.list_answering(uid for uid in up if uid in list_unchecked(members))
-    findings = check_members(
-        members,
-        with_agent,
-        self_uid,
-        maintenance=maintenance,
-        rebooting=rebooting,
-        up=up,
-        down=down,
-        starting=starting,
-        stopped=stopped,
-        answering=answering,
-        can_write=can_write,
-        peer_port=database.config.etcd.peer_port,
-    )
+
+
+def _list_starting(heads: Mapping[str, Head], view: ClusterView, now: datetime) -> set[str]:
+    """Return the uids of the heads that have joined or come up within MAX_START_TIME."""
+    recently = rfc3339(now - timedelta(seconds=MAX_START_TIME))
+    joined = {uid for uid, head in heads.items() if (head.joined or "") > recently}
+    started = {uid for uid in view.heads_in_state(HeadState.UP) if (view.statuses[uid].since or "") > recently}
+    return joined | started
+
+
+def _is_regaining_vote(
+    uid: str, heads: Mapping[str, Head], members: Sequence[EtcdMemberStatus], view: ClusterView, now: datetime
+) -> bool:
+    """Return whether a head has just returned and has no vote yet. One of two heads removes its member for a reboot."""
+    if uid not in heads or any(member.head_uid == uid and member.is_voter for member in members):
+        return False
+    return has_just_returned(view.statuses[uid].since, heads[uid].joined, now)
+
+
+def _has_healthy_member(uid: str, members: Sequence[EtcdMemberStatus]) -> bool:
+    return any(member.head_uid == uid and member.healthy for member in members)
+
+
+async def _check_own_etcd(database: DatabaseManager, interruptions: Interruptions | None) -> list[Finding]:
+    """Check that etcd is installed on this head, and that no work on its member is postponed."""
+    findings = []
     try:
         await database.check_etcd_installed()  # A running member survives the removal of the package.
     except Unavailable as err:
@@ -211,12 +241,7 @@ async def _examine_members(
     if interruptions is not None and (why := interruptions.postponed):
         todo = "bring back the other voters, or wait for the end of the other work. This head then goes on by itself"
         findings.append(warning("etcd", THIS_HEAD, why, todo, cause="work-postponed"))
-    is_answering = any(member.head_uid == self_uid and member.healthy for member in members)
-    if is_answering and (versions := await database.etcd.read_versions()):
-        findings += check_etcd_version(versions)
-    # One of two heads removes its etcd member for a reboot. That does not end the warning about two voters.
-    standing = [ALL_VOTERS] if len(with_agent) == 2 else []
-    return DoctorCheckResult(findings, {"members": line}, unknown_subjects=standing)
+    return findings
 
 
 def has_just_returned(started: str | None, joined: str | None, now: datetime) -> bool:
