@@ -163,8 +163,8 @@ async def test_a_text_is_not_scanned_after_others_in_its_batch_have_used_up_the_
     cache = TextCache()
     reader = TextReader(store, cache)
     for link in links[1:]:
-        await reader.read([link], Quota.SMALL_TREE)
-    contents = await reader.read([links[0], "small", "last"], Quota.SMALL_TREE)
+        await reader.read([link], Quota.WEAK)
+    contents = await reader.read([links[0], "small", "last"], Quota.WEAK)
     assert contents["last"] is Unread.OVER_LIMIT
     assert store.files["last"].inode not in cache.known
 
@@ -244,7 +244,7 @@ async def test_a_script_that_is_too_long_for_one_budget_is_read_with_a_larger_on
     store = MemoryFiles()
     store.put("driver.run", SCRIPT.ljust(MAX_SCRIPT_SIZE + 1) + make_tar().ljust(MAX_FILE_SIZE))
     reader = TextReader(store, TextCache())
-    assert await reader.read(["driver.run"], Quota.SMALL_TREE) == {"driver.run": Unread.OVER_LIMIT}
+    assert await reader.read(["driver.run"], Quota.WEAK) == {"driver.run": Unread.OVER_LIMIT}
     assert isinstance((await reader.read(["driver.run"], Quota.GUESS))["driver.run"], Scan)
 
 
@@ -258,7 +258,7 @@ async def test_a_large_script_that_is_replaced_after_its_first_bytes_were_read_c
 
     store = ReplacedFiles()
     store.put("driver.run", SCRIPT.ljust(MAX_SCRIPT_SIZE + 1))
-    assert await TextReader(store, TextCache()).read(["driver.run"], Quota.SMALL_TREE) == {"driver.run": Unread.BINARY}
+    assert await TextReader(store, TextCache()).read(["driver.run"], Quota.WEAK) == {"driver.run": Unread.BINARY}
 
 
 @pytest.mark.parametrize("between", ["\0", "\0" * 5000, "\0a\1b\n", "\0\x1b[0m" * 500], ids=len)
