@@ -72,7 +72,7 @@ def filesystem_type(fd: int) -> int:
 
 
 def birth_time(fd: int) -> int | None:
-    """Return when an open file was created, in nanoseconds, or None if its file system does not tell."""
+    """Return when an open file was created, in nanoseconds, or None if its file system does not report that."""
     buffer = ctypes.create_string_buffer(_STATX.size)
     if _LIBC.statx(fd, b"", _AT_EMPTY_PATH, _STATX_BTIME, buffer) != 0:
         return None
