@@ -28,6 +28,13 @@ from agent.ctl.commands.shared.declaration import name_of
 
 CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
 DOCUMENTS = "/usr/share/doc/clusterware-head-agent/docs/"
+COMMON_TASKS = {
+    "See what is wrong, and what to run next": ["cw-headctl status"],
+    "Restart a service on another head": ["cw-headctl --head head2 services restart chronyd"],
+    "List the unused files, and move them to the trash": ["cw-headctl files unused", "cw-headctl files rm"],
+    "Get a file back": ["cw-headctl files restore rescue.iso"],
+    "Check that this head may be rebooted now": ["cw-headctl heads ok-to-stop"],
+}
 
 
 def escaped(text: str) -> str:
@@ -47,7 +54,7 @@ def head(name: str, section: int, about: str) -> Iterator[str]:
     moment = datetime.fromtimestamp(int(os.environ.get("SOURCE_DATE_EPOCH") or 0), UTC)
     yield '.\\" Made by packaging/man/pages.py.'
     yield f'.TH {name.upper()} {section} {moment:%Y-%m-%d} "ClusterWare head agent {__version__}"'
-    yield from (".nh", ".ad l")  # No hyphenation, so that names can be copied.
+    yield from (".nr HY 0", ".nh", ".ad l")  # No hyphenation, so that names can be copied. Some macros restore HY.
     yield from (".SH NAME", f"{escaped(name)} \\- {escaped(about)}")
 
 
@@ -62,8 +69,7 @@ def daemon_page() -> Iterator[str]:
     yield from head(parser.prog, 8, "supervises a ClusterWare head node")
     yield from (".SH SYNOPSIS", f".B {escaped(parser.prog)}")
     for action in list_actions(parser):
-        value = f" \\fI{action.metavar}\\fR" if action.metavar else ""
-        yield f"[\\fB{escaped(action.option_strings[-1])}\\fR{value}]"
+        yield f"[\\fB{escaped(action.option_strings[-1])}\\fR{option_value(action)}]"
     yield from (".SH DESCRIPTION", prose(str(parser.description)))
     yield prose(
         "It answers other heads over TLS and operators on a Unix socket, mostly through `cw-headctl`. systemd runs it: "
@@ -72,8 +78,7 @@ def daemon_page() -> Iterator[str]:
     )
     yield ".SH OPTIONS"
     for action in list_actions(parser):
-        value = f" \\fI{action.metavar}\\fR" if action.metavar else ""
-        names = ", ".join(f"\\fB{escaped(name)}\\fR{value}" for name in action.option_strings)
+        names = ", ".join(f"\\fB{escaped(name)}\\fR{option_value(action)}" for name in action.option_strings)
         text = (action.help or "").replace("%(default)s", str(action.default))
         yield from item(names, sentence(text))
     yield ".SH EXIT STATUS"
@@ -89,6 +94,13 @@ def daemon_page() -> Iterator[str]:
     yield from item("\\fI/var/lib/clusterware\\-head\\-agent/\\fR", "Database, backups and certificates.")
     yield from documents()
     yield from also("cw-headctl(8)", "head-agent.ini(5)", "systemd.service(5)")
+
+
+def option_value(action: argparse.Action) -> str:
+    """What follows the name of an option of the daemon."""
+    if not action.metavar:
+        return ""
+    return f" [\\fI{action.metavar}\\fR]" if action.nargs == "?" else f" \\fI{action.metavar}\\fR"
 
 
 def command_page() -> Iterator[str]:
@@ -117,6 +129,9 @@ def command_page() -> Iterator[str]:
     yield ".SH FILES"
     yield from item("\\fI/run/clusterware\\-head\\-agent.sock\\fR", "The agent's socket.")
     yield from documents()
+    yield ".SH EXAMPLES"
+    for purpose, lines in COMMON_TASKS.items():
+        yield from (".PP", f"{purpose}:", ".RS", *example(lines), ".RE")
     yield from also("clusterware-head-agent(8)", "head-agent.ini(5)", "journalctl(1)", "watch(1)")
 
 
@@ -132,8 +147,12 @@ def command_item(command: argparse.ArgumentParser) -> Iterator[str]:
     yield ".RS"
     for action in arguments:
         yield from argument(action)
-    examples = [escaped(line).replace("'", "\\(aq") for line in EXAMPLES.get(name_of(command), ())]
-    yield from (".PP", ".EX", *examples, ".EE", ".RE")
+    yield from (*example(EXAMPLES.get(name_of(command), ())), ".RE")
+
+
+def example(lines: Iterable[str]) -> Iterator[str]:
+    """Command lines that can be copied."""
+    yield from (".PP", ".EX", *(escaped(line).replace("'", "\\(aq") for line in lines), ".EE", ".nh")
 
 
 def is_argument(action: argparse.Action) -> bool:

@@ -13,7 +13,7 @@ import pytest
 from agent.__main__ import build_parser as daemon
 from agent.config.sections import SECTIONS, keys
 from agent.ctl.cli.command_tree import walk
-from agent.ctl.cli.parser import build_parser
+from agent.ctl.cli.parser import build_parser, parse_arguments
 
 pytestmark = pytest.mark.release
 
@@ -53,6 +53,19 @@ def test_a_page_is_sound_roff(pages: Path, name: str) -> None:
     )
     assert done.stderr == ""
     assert done.stdout
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_no_word_is_hyphenated(pages: Path, name: str) -> None:
+    narrow = {**ENVIRONMENT, "MANWIDTH": "72"}
+    done = subprocess.run(["man", "-l", str(pages / name)], env=narrow, check=True, capture_output=True, text=True)
+    assert re.findall(r"\S*[\u2010-]$", done.stdout, re.MULTILINE) == []
+
+
+def test_the_examples_are_valid_commands(pages: Path) -> None:
+    section = (pages / "cw-headctl.8").read_text().partition(".SH EXAMPLES")[2].replace("\\-", "-")
+    lines = re.findall(r"(?m)^cw-headctl (.*)", section)
+    assert len([parse_arguments(line.split()) for line in lines]) >= 5
 
 
 def test_there_are_these_pages_and_no_others(pages: Path) -> None:

@@ -84,7 +84,7 @@ EXAMPLES = {
     "database load": ["sudo cw-headctl database load records.json --dry-run"],
     "database recover": ["sudo cw-headctl database recover"],
     "database migrate": ["sudo cw-headctl database migrate"],
-    "setup": ["sudo cw-headctl setup --store /srv/store --services 'clusterware*, httpd'"],
+    "setup": ["sudo cw-headctl setup --store /srv/images --services 'clusterware*, httpd'"],
     "config": ["cw-headctl config", "cw-headctl config show"],
     "config check": ["cw-headctl config check --config ./head-agent.ini"],
     "config show": ["cw-headctl config show"],

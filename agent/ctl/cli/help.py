@@ -15,6 +15,7 @@ from agent.ctl.cli.examples import EXAMPLES
 from agent.ctl.cli.watch import WATCHABLE
 from agent.ctl.commands.shared.declaration import name_of
 
+_ABOUT = "Operates the ClusterWare head agent, on this head node or on the others."
 _WITHOUT_AGENT = ("help", "version")
 _ASK_WITHOUT_DRY_RUN = (
     "setup",
@@ -126,11 +127,12 @@ def _nearest(word: str, known: Collection[str]) -> list[str]:
 
 
 def _format_overview(parser: ArgumentParser) -> str:
-    """Return the commands by group. They must fit on 24 lines of 80 columns, with the next prompt."""
+    """Return the commands by group, in 80 columns. The first step is at the end, where a small terminal shows it."""
     width = max(map(len, COMMANDS))
-    lines = []
+    lines = [_ABOUT, ""]
     for title, commands in GROUPS.items():
-        lines += [f"{title}:", *(f"  {name:{width}}  {summary}" for name, summary in commands.items())]
+        lines += [f"{title}:", *(f"  {name:{width}}  {summary}" for name, summary in commands.items()), ""]
+    lines.append(f"Start with: {CTL} status. On a new head: {CTL} setup")
     lines.append(f"Examples and options: {CTL} help COMMAND. The version: {CTL} version")
     return format_usage(parser) + "\n".join(lines) + "\n"
 

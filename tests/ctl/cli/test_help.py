@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from agent.ctl.cli.command_tree import COMMANDS, subcommands, walk
+from agent.ctl.cli.command_tree import COMMANDS, GROUPS, subcommands, walk
 from agent.ctl.cli.dispatch import check_options
 from agent.ctl.cli.examples import EXAMPLES
 from agent.ctl.cli.parser import build_parser, parse_arguments
@@ -43,11 +43,13 @@ def is_accepted(arguments):
     return not (arguments.head and arguments.scope == "this head")
 
 
-def test_all_commands_fit_on_one_screen_with_the_prompt():
+def test_the_overview_has_all_commands_in_groups_and_ends_with_the_first_step():
     done = ctl(NO_AGENT, "--help")
     lines = done.stdout.splitlines()
     assert done.returncode == 0
-    assert len(lines) < 24
+    assert len(lines) < 30
+    assert lines.count("") == len(GROUPS) + 1
+    assert lines[-2].startswith("Start with: cw-headctl status")
     assert max(map(len, lines)) < 80
     assert [name for name in COMMANDS if not re.search(rf"^  {name} |cw-headctl {name}", done.stdout, re.M)] == []
 

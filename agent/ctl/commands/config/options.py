@@ -16,9 +16,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, check_config, scope="this head")
     add_config_option(parser)
     commands = add_subcommands(parser, required=False)
-    summary = "Check the configuration, and whether it is applied; status 3 if it is not"
+    summary = "Check the configuration, and whether it is applied; exit status 3 if it is not"
     add_config_option(add_command(commands, "check", check_config, summary, scope="this head"))
     summary = "Show the active values and their sources; with --config, those of that file"
     add_config_option(add_command(commands, "show", show_config, summary, scope="this head"))
-    summary = "Write the polkit rule and the drop-ins for the configuration; status 3 if something is left to do"
+    summary = "Write the polkit rule and the drop-ins; exit status 3 if the agent cannot use a directory"
     add_config_option(add_command(commands, "apply", apply_config, summary, scope="this head", root=True))

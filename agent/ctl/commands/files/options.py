@@ -29,7 +29,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     _add_names(references, "?", "only this file")
 
-    summary = "List missing or corrupt files, and missing images; status 3 if there are any"
+    summary = "List missing or corrupt files, and missing images; exit status 3 if there are any"
     add_command(commands, "missing", list_missing, summary)
     _add_copy_commands(commands)
 
@@ -44,7 +44,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def _add_removal(commands: Subparsers) -> None:
-    summary = "Move unused files to the trash: all, or only those named; status 3 if a named or planned one stays"
+    summary = "Move unused files to the trash: all, or only those named; exit status 3 if a named or planned one stays"
     removal = add_command(commands, "rm", remove_files, summary, changes=True)
     _add_names(removal, "*", "a name as `cw-headctl files unused` lists it")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
@@ -59,11 +59,11 @@ def _add_removal(commands: Subparsers) -> None:
 
 
 def _add_copy_commands(commands: Subparsers) -> None:
-    summary = "Verify the checksums of the files; status 3 if some differ or are missing"
+    summary = "Verify the checksums of the files; exit status 3 if some differ or are missing"
     parser = add_command(commands, "verify", verify, summary)
     _add_names(parser, "*", _FILE_HELP)
 
-    summary = "Fetch missing files from other heads, and repair corrupt ones; status 3 if some remain"
+    summary = "Fetch missing files from other heads, and repair corrupt ones; exit status 3 if some remain"
     parser = add_command(commands, "sync", sync, summary, changes=True)
     _add_names(parser, "*", _FILE_HELP)
     parser.add_argument("--dry-run", action="store_true", help="only show what would be fetched and repaired")
@@ -75,12 +75,12 @@ def _add_copy_commands(commands: Subparsers) -> None:
 def _add_trash_commands(commands: Subparsers) -> None:
     add_command(commands, "trash", list_trash, "List the removed files that can be restored")
 
-    summary = "Restore removed files; status 3 if an error keeps some in the trash"
+    summary = "Restore removed files; exit status 3 if an error keeps some in the trash"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
     _add_names(restoration, "+", "a name as `cw-headctl files trash` lists it, or a directory")
     restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
 
-    summary = "Delete everything in the trash permanently; status 3 if an error keeps a file"
+    summary = "Delete everything in the trash permanently; exit status 3 if an error keeps a file"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     emptying.add_argument("--force", action="store_true", help="do not check whether an object refers to the files")

@@ -19,15 +19,15 @@ def add_arguments(parser: ArgumentParser) -> None:
         commands,
         "ls",
         list_heads,
-        "List the heads, the worst state first; status 3 unless all are up or in maintenance",
+        "List the heads, the worst state first; exit status 3 unless all are up or in maintenance",
     )
     show = add_command(
-        commands, "show", show_head, "Show all fields of a head; status 3 unless it is up or in maintenance"
+        commands, "show", show_head, "Show all fields of a head; exit status 3 unless it is up or in maintenance"
     )
     show.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
-    add_command(commands, "down", list_down, "List the heads that are down or unknown; status 3 if there are any")
+    add_command(commands, "down", list_down, "List the heads that are down or unknown; exit status 3 if there are any")
 
-    summary = "Check whether it is safe to shut down a head now; status 3 if the cluster needs it"
+    summary = "Check whether it is safe to shut down a head now; exit status 3 if the cluster needs it"
     stop = add_command(commands, "ok-to-stop", check_stop, summary, scope="one head")
     stop.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
     stop.add_argument(
@@ -41,7 +41,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     duration.add_argument("--for", metavar="TIME", help="how long, such as 30min, 4h or 1d")
     duration.add_argument("--end", action="store_true", help="end it now")
 
-    summary = "Remove a head that will not come back, or all that are down; status 3 if one of them was kept"
+    summary = "Remove a head that will not come back, or all that are down; exit status 3 if one of them was kept"
     removal = add_command(commands, "evict", evict, summary, scope="one head")
     which = removal.add_mutually_exclusive_group(required=True)
     which.add_argument("uid", metavar="HEAD", nargs="?", help="remove this head, whatever its state is")

@@ -38,8 +38,8 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, list_services)
     parser.set_defaults(has_user_units=False)
     commands = add_subcommands(parser, required=False)
-    add_command(commands, "ls", list_services, "List the services of a head; status 3 if one does not work")
-    summary = "Show state, restart policy and journal of services; status 3 if one is not ready"
+    add_command(commands, "ls", list_services, "List the services of a head; exit status 3 if one does not work")
+    summary = "Show state, restart policy and journal of services; exit status 3 if one is not ready"
     _add_names(add_command(commands, "status", show_status, summary))
     _add_names(add_command(commands, "show", show_properties, "Show all fields of services, as name=value"))
     summary = "Show the services of a head, then follow their changes"
