@@ -1,6 +1,6 @@
 """The page for Cockpit, in a real browser that logs in to Cockpit on a head of a cluster of three.
 
-The test also makes build/cockpit.png. The README's picture is such a one, cut below the images, with 128 colours.
+The test also makes build/cockpit.png. The README's picture is such a one, cut below the services, with 128 colours.
 """
 
 from __future__ import annotations
