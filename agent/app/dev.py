@@ -6,7 +6,6 @@ import contextlib
 import os
 import shlex
 import shutil
-import signal
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from agent.app import dev_directory
 from agent.app.dev_advice import adapt_command
+from agent.app.signals import Signals, catch_signals
 from agent.base.errors import AgentError
 from agent.base.host.distribution import local_bindings_command
 from agent.base.host.installation import PACKAGE
@@ -35,7 +35,7 @@ _SERVICES: dict[SystemdAccess, Text] = {
     SystemdAccess.NONE: Message("none: {}; {}", NO_SYSTEMD, SIMULATION_HINT),
 }
 
-RunDaemon = Callable[[Path, LiveConfig, Callable[[], None]], int]
+RunDaemon = Callable[[Path, LiveConfig, Signals, Callable[[], None]], int]
 
 
 def run_dev(given: Path | None, run_daemon: RunDaemon, make_mode: Callable[[Path], Mode] | None = None) -> int:
@@ -45,22 +45,25 @@ def run_dev(given: Path | None, run_daemon: RunDaemon, make_mode: Callable[[Path
     """
     for name in _INHERITED_VARIABLES:
         os.environ.pop(name, None)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        with dev_directory.open_directory(given) as directory, dev_directory.reserve_ports(directory) as ports:
+        with (
+            catch_signals() as signals,
+            dev_directory.open_directory(given) as directory,
+            dev_directory.reserve_ports(directory) as ports,
+        ):
             mode = make_mode(directory) if make_mode else dev_mode(directory, *find_systemd())
             (directory / DEV_MARKER).write_text(f"{mode.systemd}\n")
             (directory / DEV_LOG).write_text("")
-            status = os.EX_TEMPFAIL
-            while status == os.EX_TEMPFAIL:  # On a head, systemd starts the agent again.
+            while not signals.must_exit():
                 live = LiveConfig(dev_directory.configure(directory, ports), mode)
                 text = format_introduction(live.config, mode, is_temporary=given is None)
-                status = run_daemon(directory / DEV_CONFIG, live, lambda: _show(text))  # noqa: B023
-            signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C must not leave half of the directory.
+                status = run_daemon(directory / DEV_CONFIG, live, signals, partial(_show, text))
+                if status != os.EX_TEMPFAIL:  # After that status, systemd starts an installed agent again.
+                    return status
     except (AgentError, ConfigError, OSError) as err:
         print_sanitized(f"clusterware-head-agent: {err}")
         return os.EX_CONFIG if isinstance(err, ConfigError) else 1
-    return status
+    return 0
 
 
 def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -> Mode:

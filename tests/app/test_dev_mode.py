@@ -124,6 +124,17 @@ def test_ctrl_c_removes_a_temporary_directory(user, agent):
     assert os.listdir(user.home) == ["agent.err"]
 
 
+@pytest.mark.programs("curl")
+def test_ctrl_c_during_a_restart_ends_the_agent(user):
+    with user.agent() as agent:
+        agent.output('curl -sf -X POST --unix-socket "$CW_HEADCTL_SOCKET" http://head/heads/ca/rotate')
+        wait_for(lambda: "Agent is stopping" in (user.home / "agent.err").read_text(), "the restart")
+        agent.process.send_signal(signal.SIGINT)
+        assert agent.process.wait(TIMEOUT) == 0
+
+    assert os.listdir(user.home) == ["agent.err"]
+
+
 def test_a_closed_terminal_ends_the_agent(user):
     terminal, inside = pty.openpty()
     command = ["setsid", "--ctty", *AS_USER, "clusterware-head-agent", "--dev"]
