@@ -27,11 +27,15 @@ from agent.config import Config, ConfigError, ini, load
 from agent.config.editor import set_key
 from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER
 from agent.config.saved_uid import saved_uid
+from agent.config.sections import TFTP_ROOTS
 
 SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"
 _OWN_NAMES = frozenset((DEV_MARKER, DEV_CONFIG, DEV_LOG, SOCKET, STORE, STATE, SSH_KEY))
 _DRAFT_NAMES = frozenset(f".{name}.new" for name in _OWN_NAMES)
 """What `write_atomically` leaves if the process is killed."""
+ETC = "etc"
+_USER_PLACES = frozenset(Path(place.lstrip("/")) for place in (ETC, *TFTP_ROOTS))
+"""Where the user puts mounts, exports and boot menus. The agent only reads there, so each may be a link."""
 
 FIRST_CONFIG = """\
 # The configuration of `clusterware-head-agent --dev`. You may change it: SIGHUP reloads it.
@@ -185,12 +189,26 @@ def _lock(descriptor: int, directory: Path) -> None:
 
 
 def _check_contents(directory: Path) -> None:
-    """Raise Conflict unless the directory is this user's, and is empty or has only what an earlier start made."""
+    """Raise Conflict unless the directory is this user's, and is empty or that of an earlier start."""
     todo = "Name a new or empty directory, or none"
     if directory.stat().st_uid != os.geteuid():
         raise Conflict(f"cannot use {directory}: it belongs to another user. {todo}")
-    own = _OWN_NAMES | _DRAFT_NAMES if (directory / DEV_MARKER).is_file() else frozenset()
-    foreign = sorted(path.name for path in directory.iterdir() if path.name not in own or path.is_symlink())
+    is_own = (directory / DEV_MARKER).is_file()
+    foreign = sorted(_find_foreign(directory, directory) if is_own else os.listdir(directory))
     if foreign:
         names = join_some([repr(name) for name in foreign])
         raise Conflict(f"cannot use {directory}: it has files that --dev did not make: {names}. {todo}")
+
+
+def _find_foreign(directory: Path, parent: Path) -> Iterator[str]:
+    """Yield the paths in `parent` that the agent neither makes nor reads, relative to its directory."""
+    for path in parent.iterdir():
+        relative = path.relative_to(directory)
+        if relative in _USER_PLACES:
+            continue
+        if path.is_symlink():
+            yield str(relative)
+        elif path.is_dir() and any(relative in place.parents for place in _USER_PLACES):
+            yield from _find_foreign(directory, path)
+        elif str(relative) not in _OWN_NAMES | _DRAFT_NAMES:
+            yield str(relative)
