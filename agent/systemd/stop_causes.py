@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError
+from agent.systemd.dbus_interface import valid_timestamp
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.unit_details import related_units
 from agent.systemd.units import Unit
@@ -18,7 +19,7 @@ _MAX_UNITS = 50
 """The most units that are read for one stop."""
 _BINDINGS = ("BindsTo", "StopPropagatedFrom")
 _DEPENDENCIES = ("Requires", "Requisite", "PartOf", *_BINDINGS)
-_TIMES = ("InactiveExitTimestampMonotonic", "ActiveExitTimestampMonotonic")
+_TIMES = ("InactiveExitTimestampMonotonic", "ActiveExitTimestampMonotonic", "InactiveEnterTimestampMonotonic")
 
 
 class StopCause(StrEnum):
@@ -41,10 +42,16 @@ class RelatedUnit:
     conflicts: tuple[str, ...] = ()
     started_at: int = 0
     left_active_at: int = 0
+    ended_at: int = 0
     has_ended: bool = False
     has_stop_job: bool = False
     after: tuple[str, ...] = ()
     """Units that a requested stop reaches only when this one has ended (After=)."""
+
+    @property
+    def stopped_at(self) -> int:
+        """When its last run began to stop. For a run that never became active, its end."""
+        return self.left_active_at if self.left_active_at > self.started_at else self.ended_at
 
 
 def judge_stop(service: RelatedUnit, other: RelatedUnit, *, had_earlier_job: bool) -> StopCause | None:
@@ -80,17 +87,40 @@ async def read_stop_cause(
     return None
 
 
-async def has_failed_binding(systemd: SystemdProxy, unit: str) -> bool:
-    """Return whether a unit is bound to one that went down without a request, also through others. Raises BusError."""
+async def read_clean_end(systemd: SystemdProxy, unit: str) -> int:
+    """Return `Unit.since` of an inactive unit whose last run has ended cleanly, or else 0. Raises BusError."""
+    names = ("InactiveEnterTimestamp", "InactiveEnterTimestampMonotonic", "StateChangeTimestampMonotonic")
     try:
-        chain = [await _read_unit(systemd, unit)]
+        found = await systemd.properties(unit, names)
+    except BusError as err:
+        if err.name in (CLOSED, NO_REPLY):
+            raise
+        return 0
+    since, ended_at, changed_at = (found.get(name, 0) for name in names)
+    # After `reset-failed`, or a new start, the state has changed since the end.
+    return valid_timestamp(since) if changed_at == ended_at else 0
+
+
+async def has_failed_binding(systemd: SystemdProxy, unit: str, *, is_old_stop: bool = False) -> bool:
+    """Return whether a unit has stopped because one that it is bound to went down without a request. Raises BusError.
+
+    The stop may have reached it through other units. With `is_old_stop`, they may have crashed at any time since.
+    """
+    try:
+        stopped = await _read_unit(systemd, unit)
+        chain = [stopped]
         for dependent in chain:  # A breadth-first search: the list grows during the loop.
-            names = set(dependent.bound_to) - {known.name for known in chain}
+            # A unit that one member of the chain only requires may be the binding of another.
+            names = {*dependent.bound_to, *(set(dependent.depends_on) - {known.name for known in chain})} - {unit}
             for name, state in (await systemd.read_loaded(names, {})).items():
                 other = await _read_unit(systemd, name)
-                if _went_down_by_itself(dependent, other, state):
+                is_bound = name in dependent.bound_to
+                # In a crash loop, each crash replaces the time of the one that has caused the stop.
+                is_in_time = other.left_active_at <= stopped.stopped_at or (state.restarts > 0 and not is_old_stop)
+                if is_bound and is_in_time and _went_down_by_itself(dependent, other, state, stopped.started_at):
                     return True
-                if len(chain) < _MAX_UNITS:
+                may_have_propagated = is_bound or state.job_id != 0 or other.left_active_at > stopped.started_at
+                if may_have_propagated and other not in chain and len(chain) < _MAX_UNITS:
                     chain.append(other)
     except BusError as err:  # Other errors mean that a unit is gone.
         if err.name in (CLOSED, NO_REPLY):
@@ -98,16 +128,19 @@ async def has_failed_binding(systemd: SystemdProxy, unit: str) -> bool:
     return False
 
 
-def _went_down_by_itself(dependent: RelatedUnit, other: RelatedUnit, state: Unit) -> bool:
+def _went_down_by_itself(dependent: RelatedUnit, other: RelatedUnit, state: Unit, not_before: int) -> bool:
     """Judge the unit `other`, to which `dependent` is bound. It may run again: `state` is its present state."""
     if state.active_state == "failed" and not state.stop_requested:
         return True
-    if other.left_active_at <= dependent.started_at:
+    if other.left_active_at <= not_before:
         return False
-    if other.name in dependent.after and other.left_active_at <= dependent.left_active_at:
+    if other.name in dependent.after and other.left_active_at <= dependent.stopped_at:
+        return True
+    if state.active_state == "deactivating" and not state.job_id:
         return True
     # A start by request resets the count of restarts, but a stop does not.
-    is_back = state.is_active or state.active_state == "activating"
+    # `state` is older than `other`: if it is active with a job, that may be the stop which `other` shows.
+    is_back = (state.is_active and not state.job_id) or state.active_state == "activating"
     return state.sub_state.startswith("auto-restart") or (is_back and state.restarts > 0)
 
 
@@ -122,6 +155,7 @@ async def _read_unit(systemd: SystemdProxy, name: str, *, has_stop_job: bool = F
         conflicts=related_units(found, "Conflicts", "ConflictedBy"),
         started_at=found.get("InactiveExitTimestampMonotonic", 0),
         left_active_at=found.get("ActiveExitTimestampMonotonic", 0),
+        ended_at=found.get("InactiveEnterTimestampMonotonic", 0),
         has_ended=found.get("ActiveState") in ("inactive", "failed"),
         has_stop_job=has_stop_job,
         after=related_units(found, "After"),

@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -21,7 +21,9 @@ from agent.services.restart.policy import DecisionType
 from agent.services.saved_state import InterruptedRequest, SavedState, SavedStateFile
 from agent.services.supervisor import Supervisor
 from agent.services.wire import Service, ServiceAction
+from agent.systemd.stop_causes import RelatedUnit, _went_down_by_itself
 from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Unit
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
@@ -238,6 +240,114 @@ async def test_the_verdict_on_a_failed_part_lasts_until_its_next_run(machine: Ma
     await systemd.ended(systemd.stop(INSTANCE))
     async with machine.agent() as third:
         assert (await current_row(third, GROUP)).state == "ready"
+
+
+async def start_clean_group(systemd: FakeSystemd, part: Spec) -> None:
+    """Start a group whose only instance stops without an error. `middle` is bound to BACKEND."""
+    units = {BACKEND: Spec(), "middle.service": Spec(binds_to=BACKEND), INSTANCE: replace(part, part_of=GROUP)}
+    for name, spec in (units | {GROUP: Spec(Behaviour.ONE_SHOT)}).items():
+        systemd.install(name, spec, "enabled")  # The fake unloads any other unit that has stopped.
+        await systemd.ended(systemd.start(name))
+
+
+async def play(systemd: FakeSystemd, steps: str) -> None:
+    """Run steps such as `kill backend, stop part`. The fake does not propagate a stop."""
+    for verb, word in map(str.split, steps.split(",")):
+        name = INSTANCE if word == "part" else f"{word}.service"
+        if verb == "auto_restart":
+            await systemd.auto_restart(name)
+        elif job := getattr(systemd, verb)(name):
+            await systemd.ended(job)
+
+
+BOUND = Spec(binds_to=BACKEND)
+ORDERED = Spec(binds_to=BACKEND, after=BACKEND)
+INDIRECT = Spec(requires="middle.service")
+CLEAN_STOPS = {
+    "crash": (BOUND, "kill backend, stop part", "unhealthy"),
+    "crash with a slow cleanup": (BOUND, "begin_exit backend, stop part", "unhealthy"),
+    "crash and start": (ORDERED, "kill backend, stop part, start backend", "unhealthy"),
+    "crash behind a requirement": (INDIRECT, "kill backend, stop part, stop middle", "unhealthy"),
+    "crash and repair": (BOUND, "kill backend, stop part, start backend, start part", "ready"),
+    "stop of the backend": (ORDERED, "stop part, stop backend", "ready"),
+    "unordered stop of the backend": (BOUND, "stop backend, stop part", "ready"),
+    "stop, and then a crash": (ORDERED, "stop part, kill backend", "ready"),
+    "stop after the crash of a requirement": (Spec(requires=BACKEND), "kill backend, stop part", "ready"),
+    "reset of a failure": (BOUND, "kill backend, kill part, reset_failed part", "ready"),
+}
+
+
+@pytest.mark.parametrize("case", CLEAN_STOPS)
+async def test_a_clean_stop_of_a_part_counts_if_a_crash_has_caused_it(machine: Machine, case: str) -> None:
+    part, steps, state = CLEAN_STOPS[case]
+    await start_clean_group(machine.systemd, part)
+    async with machine.agent() as first:
+        await play(machine.systemd, steps)
+        assert (await current_row(first, GROUP)).state == state
+    machine.path.unlink(missing_ok=True)
+    async with machine.agent() as without_memory:
+        assert (await current_row(without_memory, GROUP)).state == state
+
+
+async def test_a_part_stays_down_after_its_bound_unit_has_recovered(machine: Machine) -> None:
+    systemd = machine.systemd
+    await start_clean_group(systemd, BOUND)
+    async with machine.agent() as first:
+        systemd.hang()  # The second crash replaces the timestamps of the first before the agent reads them.
+        await play(systemd, "kill backend, stop part, auto_restart backend, kill backend")
+        systemd.resume()
+        assert "database@main (stopped because" in (await current_row(first, GROUP)).reason
+        assert first.states.find_failed_unit(first.unit(GROUP)) is None
+        await first._saved.save()
+    await play(systemd, "start backend, stop backend")
+    async with machine.agent() as second:
+        assert (await current_row(second, GROUP)).state == "unhealthy"
+
+
+async def test_a_part_that_a_crash_stops_during_its_start_counts_too(machine: Machine) -> None:
+    systemd = machine.systemd
+    systemd.may_finish_start.set()
+    await start_clean_group(systemd, replace(BOUND, behaviour=Behaviour.SLOW))
+    await play(systemd, "stop part")
+    systemd.may_finish_start.clear()
+    async with machine.agent() as supervisor:
+        systemd.start(INSTANCE)
+        assert (await current_row(supervisor, GROUP)).state == "ready"
+        await play(systemd, "kill backend, stop part")
+        assert (await current_row(supervisor, GROUP)).state == "unhealthy"
+
+
+async def test_a_later_crash_does_not_explain_a_stop_that_the_agent_has_missed(machine: Machine) -> None:
+    await start_clean_group(machine.systemd, ORDERED)
+    await play(machine.systemd, "stop part, kill backend, auto_restart backend")
+    async with machine.agent() as supervisor:
+        assert (await current_row(supervisor, GROUP)).state == "ready"
+
+
+def test_a_requested_stop_that_begins_during_a_read_is_no_recovery_from_a_crash() -> None:
+    before_the_stop = Unit(BACKEND, active_state="active", restarts=1, job_id=7)
+    part = RelatedUnit(INSTANCE, started_at=1, left_active_at=2)
+    assert not _went_down_by_itself(part, RelatedUnit(BACKEND, left_active_at=3), before_the_stop, part.started_at)
+
+
+async def test_a_new_part_that_stops_during_a_read_is_read_again(machine: Machine) -> None:
+    systemd = machine.systemd
+    await start_clean_group(systemd, BOUND)
+    new = "database@new.service"
+
+    def stop_after_the_list_of_parts() -> None:
+        if new in systemd.asked:
+            systemd.exit(new)
+        else:
+            systemd.next["ListUnitsByPatterns"] = stop_after_the_list_of_parts
+
+    async with machine.agent() as supervisor:
+        assert (await current_row(supervisor, GROUP)).state == "ready"
+        systemd.install(new, replace(BOUND, part_of=GROUP), "enabled")
+        await systemd.ended(systemd.start(new))
+        systemd.next["ListUnitsByPatterns"] = stop_after_the_list_of_parts
+        systemd.kill(BACKEND)
+        assert (await current_row(supervisor, GROUP)).state == "unhealthy"
 
 
 @pytest.mark.parametrize(("has_crashed", "level"), [(True, "warning"), (False, "ok")])

@@ -45,6 +45,26 @@ def test_a_part_that_fails_with_its_bound_unit_is_a_finding_unless_an_operator_s
         wait_for(lambda: not units.finding(group), "the start to end the finding")
 
 
+def test_a_part_that_stops_cleanly_with_its_crashed_unit_is_a_finding_until_its_start(head: Head) -> None:
+    with unit_files(head) as units:
+        backend = units.add("db", load=False)
+        bound = "PartOf=clusterware-web.service\nBindsTo=db.service\nAfter=db.service"
+        part = units.add("web", SLEEP, bound, load=False)
+        group = units.run(
+            "clusterware-web", "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true", "Wants=web.service"
+        )
+        units.wait_seen_up(group)
+        head.systemctl("stop", backend)
+        assert (units.state(part), units.finding(group)) == ("inactive", None)
+        head.systemctl("start", part)
+        head.systemctl("kill", "--signal=KILL", backend)
+        units.wait_finding(group, "web (stopped because")
+        head.run("sh", "-ec", "systemctl daemon-reload; systemctl start db; systemctl stop db")
+        units.restart_agent()
+        head.run("sh", "-ec", units.wait_finding(group, "web (stopped because")["command"])
+        wait_for(lambda: not units.finding(group), "the start to end the finding")
+
+
 def test_a_daemon_that_was_skipped_for_a_late_configuration_is_a_finding(head: Head) -> None:
     with unit_files(head) as units:
         head.write("/run/late.conf", "")

@@ -141,6 +141,16 @@ class FakeSystemd:
         self._changed(unit)
         self._die(unit, "exit-code")
 
+    def begin_exit(self, name: str) -> None:
+        """Let the main process end by itself, while ExecStopPost= still runs."""
+        unit = self._load(name)
+        unit.enter("deactivating", "stop-post")
+        self._changed(unit)
+
+    def reset_failed(self, name: str) -> None:
+        """Clear a failure, as `systemctl reset-failed` does."""
+        self._call_ResetFailedUnit("", name)
+
     async def auto_restart(self, name: str) -> None:
         """Start a unit that has ended, as Restart= does."""
         self._load(name).restarts += 1

@@ -69,9 +69,9 @@ class FakeUnit:
         if active_state != self.active_state:
             left = {"active": "ActiveExit", "inactive": "InactiveExit", "failed": "InactiveExit"}.get(self.active_state)
             entered = {"active": "ActiveEnter", "inactive": "InactiveEnter", "failed": "InactiveEnter"}
-            for name in (left, entered.get(active_state)):
-                if name is not None:
-                    self.since[name] = now()
+            is_reset = (self.active_state, active_state) == ("failed", "inactive")
+            names = () if is_reset else (left, entered.get(active_state))
+            self.since |= dict.fromkeys(("StateChange", *filter(None, names)), now())
         self.active_state, self.sub_state = active_state, sub_state
 
     def row(self) -> list[object]:
