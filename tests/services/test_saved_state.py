@@ -334,10 +334,12 @@ async def test_a_new_part_that_stops_during_a_read_is_read_again(machine: Machin
     systemd = machine.systemd
     await start_clean_group(systemd, BOUND)
     new = "database@new.service"
+    has_stopped = asyncio.Event()
 
     def stop_after_the_list_of_parts() -> None:
         if new in systemd.asked:
             systemd.exit(new)
+            has_stopped.set()
         else:
             systemd.next["ListUnitsByPatterns"] = stop_after_the_list_of_parts
 
@@ -347,6 +349,7 @@ async def test_a_new_part_that_stops_during_a_read_is_read_again(machine: Machin
         await systemd.ended(systemd.start(new))
         systemd.next["ListUnitsByPatterns"] = stop_after_the_list_of_parts
         systemd.kill(BACKEND)
+        await has_stopped.wait()  # A row is current only as of the request for it.
         assert (await current_row(supervisor, GROUP)).state == "unhealthy"
 
 
