@@ -19,7 +19,7 @@ from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, WritesPaused
 from agent.base.jobs.monitor import FAILURE_MEMORY, JobFailed, JobMonitor
 from agent.base.jobs.outage import Outage
-from agent.base.jobs.shutdown import STOPPING
+from agent.base.jobs.shutdown import STOPPING_CODE
 from agent.base.probe import PROBE_INTERVAL
 from agent.base.text.advice import Message, Worded
 
@@ -226,7 +226,9 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
     if error is None:
         if outage.end():
             log.info("Periodic work recovered", loop=loop.name)
-    elif isinstance(error, WritesPaused) or error.code == STOPPING:  # An operator has asked for it. It has its lines.
+    elif (
+        isinstance(error, WritesPaused) or error.code == STOPPING_CODE
+    ):  # An operator has asked for it. It has its lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
     else:
         # A lost quorum is one cause, although its reason changes with the age of the records.

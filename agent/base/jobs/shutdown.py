@@ -10,8 +10,7 @@ from contextlib import asynccontextmanager
 from agent.base.errors import Unavailable
 from agent.base.timeouts import timeout_when
 
-STOPPING = "stopping"
-"""The code of the error."""
+STOPPING_CODE = "stopping"
 GRACE = 2.0
 """Seconds after the stop has begun. Quick steps are never interrupted, so most requests end as usual."""
 
@@ -42,4 +41,4 @@ class Shutdown:
         except TimeoutError:
             if not is_over:
                 raise
-            raise Unavailable("this agent is stopping. Try again when it is back", code=STOPPING) from None
+            raise Unavailable("this agent is stopping. Try again when it is back", code=STOPPING_CODE) from None

@@ -18,7 +18,7 @@ from agent.base.jobs.loops import (
     run_forever,
     seconds_until_next,
 )
-from agent.base.jobs.shutdown import STOPPING
+from agent.base.jobs.shutdown import STOPPING_CODE
 from agent.records.commit_gate import CommitGate
 from tests.base.skipping_loop import VirtualLoop
 from tests.support.logs import log_lines
@@ -288,7 +288,7 @@ async def test_work_that_a_stop_ends_is_no_warning():
 
     async def work():
         done.set()
-        raise Unavailable("this agent is stopping", code=STOPPING)
+        raise Unavailable("this agent is stopping", code=STOPPING_CODE)
 
     with log_lines() as lines:
         await run_until(work, Loops(DISKS).add("trash", 600), done)
