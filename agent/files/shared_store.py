@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 
 from agent.base.errors import Unavailable
@@ -23,6 +24,11 @@ _REMEDY = Message(
 )
 
 
+def identify_head(live: LiveConfig) -> tuple[str, str]:
+    """Return the uid and the name for this head's marker."""
+    return live.config.head.uid, live.mode.host_name or socket.gethostname()
+
+
 class SharedStore:
     """Goes by the markers that the heads leave in the trash."""
 
@@ -33,7 +39,7 @@ class SharedStore:
 
     async def list_blockers(self) -> list[Blocker]:
         """Return a blocker for each head that uses the store, and is not in this cluster. Raises Unavailable."""
-        others = await self._store.find_other_heads(self._live.config.head.uid)
+        others = await self._store.find_other_heads(*identify_head(self._live))
         root = str(self._live.config.files.root)
         names = [name for uid, name in others.items() if uid not in self._members().heads]
         return [Blocker(root, f"is shared with head {name}, which is not in this cluster", _REMEDY) for name in names]
@@ -41,7 +47,7 @@ class SharedStore:
     async def examine(self) -> DoctorCheckResult:
         """Report the other heads that use the store."""
         try:
-            others = await self._store.find_other_heads(self._live.config.head.uid)
+            others = await self._store.find_other_heads(*identify_head(self._live))
             members = self._members().heads if others else {}
         except Unavailable:  # That has its own finding.
             return DoctorCheckResult([], is_complete=False)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 import re
 import shutil
 import subprocess
 import time
 from contextlib import AsyncExitStack, closing
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -22,17 +24,18 @@ from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
 ONE, TWO = uid(1), uid(2)
+NAMES = {ONE: "head1", TWO: "head2"}
 MARKER = f".trash/head-{ONE}"
 
 
-async def renew(root, head=ONE, name="head1"):
+async def renew(root, head=ONE, name=None):
     with closing(LocalFileStore(DISKS, root)) as files:
-        await files.renew_marker(head, name)
+        await files.renew_marker(head, name or NAMES[head])
 
 
-async def others(root, head=TWO):
+async def others(root, head=TWO, name=None):
     with closing(LocalFileStore(DISKS, root)) as files:
-        return await files.find_other_heads(head)
+        return await files.find_other_heads(head, name or NAMES[head])
 
 
 def set_age(path, seconds):
@@ -56,6 +59,19 @@ async def test_a_marker_counts_for_an_hour_and_is_then_deleted(root, age, counts
     assert bool(await others(root)) == counts
     await renew(root, TWO)
     assert (root / MARKER).exists() == counts
+
+
+async def test_a_head_that_gets_another_uid_does_not_share_with_its_former_self(root):
+    assert await others(root, TWO, "head1") == {}
+    await renew(root, TWO, "head1")
+    assert not (root / MARKER).exists()
+
+
+async def test_another_machine_with_the_same_name_counts(root):
+    marker = json.loads((root / MARKER).read_text())
+    (root / MARKER).write_text(json.dumps(marker | {"machine": "another"}))
+    await renew(root, TWO, "head1")
+    assert await others(root, TWO, "head1") == {ONE: "head1"}
 
 
 async def test_a_renewal_lets_it_count_again_under_the_present_name(root):
@@ -134,6 +150,7 @@ async def sharing(tmp_path, request):
     async with AsyncExitStack() as stack:
         heads = [await stack.enter_async_context(image_site(tmp_path, records, number)) for number in (1, 2)]
         for head in heads:
+            head.live.mode = replace(head.live.mode, host_name=head.directory.name)
             await head.agent.registry.load()
             await head.files.maintain_trash()
         await heads[0].add_image("production")

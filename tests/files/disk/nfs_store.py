@@ -106,10 +106,10 @@ async def notice_each_other() -> None:
     uids = {STORE: "a" * 32, OTHER_CLIENT: "b" * 32, SERVER: "c" * 32}
     for root, uid in uids.items():
         with closing(LocalFileStore(DISKS, root)) as files:
-            await files.renew_marker(uid, "head")
+            await files.renew_marker(uid, uid)
     for root, uid in uids.items():
         with closing(LocalFileStore(DISKS, root)) as files:
-            assert set(await files.find_other_heads(uid)) == set(uids.values()) - {uid}
+            assert set(await files.find_other_heads(uid, uid)) == set(uids.values()) - {uid}
 
 
 async def work_with_fewer_means() -> None:
