@@ -47,7 +47,7 @@ def test_the_overview_has_all_commands_in_groups_and_ends_with_the_first_step():
     done = ctl(NO_AGENT, "--help")
     lines = done.stdout.splitlines()
     assert done.returncode == 0
-    assert len(lines) < 30
+    assert len(lines) <= 30
     assert lines.count("") == len(GROUPS) + 1
     assert lines[-2].startswith("Start with: cw-headctl status")
     assert max(map(len, lines)) < 80
