@@ -266,6 +266,7 @@ def test_many_slow_steps_are_no_fault_but_one_that_hangs_is(steps, is_fault):
         now = asyncio.get_running_loop().time
         loops = Loops(DISKS)
         loop = loops.add("trash", 600)
+        loop.last_run = now()  # It was the machine's uptime.
         overdue = []
 
         async def work():
