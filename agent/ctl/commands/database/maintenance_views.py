@@ -25,7 +25,9 @@ def checked(check: CheckResult) -> Iterator[Block]:
     for problem in check.problems:
         yield Message("Problem: {}", Message.from_steps(steps.get(problem, ()), problem))
     amounts = ", ".join(format_count(amount, kind) for kind, amount in check.records.items() if amount)
-    yield f"Records in {check.engine}: {amounts or 'none'}. {format_count(check.total, 'finding')}."
+    if not amounts:
+        amounts = "not known" if check.problems else "none"
+    yield f"Records in {check.engine}: {amounts}. {format_count(check.total, 'finding')}."
 
 
 def nothing_to_clean(plan: CleanPlan) -> Iterator[Block]:
