@@ -40,7 +40,7 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
     for name, what, totals in (
         ("removed", "moved to the trash", service.removed),
         ("restored", "restored from the trash", trash.restored),
-        ("purged", "deleted from the trash", trash.purged),
+        ("purged", "deleted from the trash", trash.purger.purged),
     ):
         yield counter(f"files_{name}_total", f"Files {what}.", totals.files)
         yield counter(f"files_{name}_bytes_total", f"Size of the files {what}.", totals.bytes)

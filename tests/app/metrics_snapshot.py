@@ -27,7 +27,7 @@ from agent.database.metrics import database_metrics
 from agent.doctor.finding import warning
 from agent.doctor.metrics import finding_metrics
 from agent.files.metrics import file_metrics
-from agent.files.trash.service import FileTotals
+from agent.files.trash.outcomes import FileTotals
 from agent.files.unused.search_result import SearchTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
@@ -99,7 +99,9 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     files = SimpleNamespace(
         totals=SearchTotals(succeeded=1, last_success=0.0),
         removed=FileTotals(),
-        trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
+        trash=SimpleNamespace(
+            disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purger=SimpleNamespace(purged=FileTotals())
+        ),
     )
     watch = SimpleNamespace(counts=count_objects((), 0))
     usage = SimpleNamespace(last_usage=StoreUsage(*[Share(1, 100)] * 5, other=100, free=400, size=1000))

@@ -89,10 +89,10 @@ async def test_removed_restored_and_purged_files_are_counted() -> None:
     assert (trash.content.files, trash.content.bytes) == (1, 4096)
     assert trash.disk_usage is not None
     await trash.restore(["one"])
-    assert (trash.restored.files, trash.purged.files) == (1, 0)
+    assert (trash.restored.files, trash.purger.purged.files) == (1, 0)
     await setup.service.remove()
     await trash.empty()
-    assert (setup.service.removed.files, trash.purged.files, trash.purged.bytes) == (2, 1, 4096)
+    assert (setup.service.removed.files, trash.purger.purged.files, trash.purger.purged.bytes) == (2, 1, 4096)
 
 
 async def test_loops_count_their_failures_and_overruns() -> None:

@@ -226,9 +226,8 @@ def _log_run(loop: Loop, error: AgentError | None, outage: Outage) -> None:
     if error is None:
         if outage.end():
             log.info("Periodic work recovered", loop=loop.name)
-    elif (
-        isinstance(error, WritesPaused) or error.code == STOPPING_CODE
-    ):  # An operator has asked for it. It has its lines.
+    elif isinstance(error, WritesPaused) or error.code == STOPPING_CODE:
+        # An operator has asked for the pause or the stop, which has its own lines.
         log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
     else:
         # A lost quorum is one cause, although its reason changes with the age of the records.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -15,6 +16,20 @@ Results = tuple[list[TrashedFile], list[KeptFile]]
 """The files for which an operation succeeded, and the others, each with the reason."""
 Outcomes = dict[TrashedFile, Obstacle | None]
 """None for each file for which an operation succeeded, and the reason for the others."""
+
+
+@dataclass(slots=True)
+class FileTotals:
+    """A number of files, and their bytes."""
+
+    files: int = 0
+    bytes: int = 0
+
+    def add(self, sizes: Iterable[int]) -> None:
+        """Count more files."""
+        for size in sizes:
+            self.files += 1
+            self.bytes += size
 
 
 def to_results(outcomes: Outcomes) -> Results:

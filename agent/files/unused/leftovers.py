@@ -34,7 +34,7 @@ class LeftoverCleaner:
         expired = await self._files.trash.find_expired()
         if expired:
             search = await self._references.search({file.filename for file in expired})
-            needed = await self._files.trash.filter_needed(expired, search)
+            needed = await self._files.trash.purger.filter_needed(expired, search)
             expired = [file for file in expired if file.filename not in needed]
         return await asyncio.to_thread(_describe_leftovers, found, expired)
 
