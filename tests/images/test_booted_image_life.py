@@ -49,8 +49,9 @@ def types(head: Head, command: str, more: str = "", status: int = 0) -> str:
 
 
 def digests(directory: Path) -> set[str]:
-    """Return the checksums of all files, also of hidden ones and of the trash. The trash's reserve has only zeros."""
-    contents = (path.read_bytes() for path in directory.rglob("*") if path.is_file())
+    """Return the checksums of all files, also hidden and removed ones, but not of the head's marker and the reserve."""
+    (marker,) = directory.glob(".trash/head-*")
+    contents = (path.read_bytes() for path in directory.rglob("*") if path.is_file() and path != marker)
     return {hashlib.sha256(content).hexdigest() for content in contents if any(content)}
 
 
