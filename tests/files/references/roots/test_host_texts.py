@@ -3,6 +3,7 @@
 import tempfile
 from contextlib import chdir
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -16,6 +17,7 @@ from agent.files.references.roots.host_texts import HostTexts
 from agent.files.unused.file_service import RemovalResult
 from agent.files.wire import UnreadText
 from tests.files.disk.test_permissions import as_agent
+from tests.files.references.roots.test_host_files import list_written_entries
 from tests.support.agents.image_site import image_site
 from tests.support.machine.disk_faults import covered, disconnected, unanswered
 from tests.support.machine.disks import DISKS
@@ -141,13 +143,16 @@ async def test_the_links_of_a_tftp_root_on_a_network_file_system_count(head):
 @pytest.mark.root
 @pytest.mark.parametrize("prefix", ["{store}/", ""])
 async def test_an_overlay_that_a_script_has_mounted_keeps_its_layers(head, prefix):
-    head.write("node 1/state.db")
-    (head.store / "scratch").mkdir()
+    top = uuid4().hex  # A relative layer also counts in the stores of the tests that run meanwhile.
+    for name in ("el8/vmlinuz", "el9/vmlinuz", "node 1/state.db"):
+        head.write(f"{top}/{name}")
+    (head.store / top / "scratch").mkdir()
     (view := head.directory / "view").mkdir()
-    layers = "lowerdir={0}el8:{0}el9,upperdir={0}node 1,workdir={0}scratch".format(prefix.format(store=head.store))
+    place = prefix.format(store=head.store) + top
+    layers = f"lowerdir={place}/el8:{place}/el9,upperdir={place}/node 1,workdir={place}/scratch"
     with chdir(head.store), covered(view, "-t", "overlay", "-o", layers, "overlay"):
-        assert await head.unused() == {"gpu.img", "memtest"}
-        (use,) = await head.data("GET", "/head/files/references?filename=el9/vmlinuz")
+        assert await head.unused() == FILES
+        (use,) = await head.data("GET", f"/head/files/references?filename={top}/el9/vmlinuz")
     assert (use["name"], use["field"]) == (str(view), "overlay")
 
 
@@ -243,8 +248,9 @@ async def test_what_is_forbidden_keeps_its_references(forbidden):
         with as_agent():
             found = await reader.read()
     assert found.unread_texts == [UnreadText(f"{top}/{forbidden}", "unreadable")]
-    assert (found.texts, found.entries, found.places) == (before.texts, before.entries, before.places)
-    assert len(found.texts) == len(found.entries) == 1
+    assert (found.texts, found.places) == (before.texts, before.places)
+    assert list_written_entries(found) == list_written_entries(before)
+    assert len(found.texts) == len(list_written_entries(found)) == 1
 
 
 def test_a_path_that_the_sandbox_hides_is_a_problem_although_it_exists():
