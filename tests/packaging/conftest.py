@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.releases.recorded import COMMITS
 from tests.support.booted import packages
 from tests.support.heads import Head, Heads, Host
 
 _NUMBERS = itertools.count(1)
-_COMMITS = ("11c014f2", "782cbaba", "c15d7057", "6fcd1f09", "12814135", "60125c55", "6ac257f5", "842a7bb6", "c16ca8e")
-_OLDER = [pytest.param(commit, marks=pytest.mark.rare) for commit in _COMMITS]
+_OLDER = [pytest.param(commit, marks=pytest.mark.rare) for commit in reversed(COMMITS[1:-1])]
+"""The heads of the first release cannot join."""
 
 
 @pytest.fixture(scope="session")

@@ -22,16 +22,17 @@ import jwt
 
 from agent.config.auto_file import AUTO_BACKUP
 from tests.releases import incidents
+from tests.releases.recorded import RELEASES
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg, use_fips_host_key
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, stop_with_etcd
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, wait_for
 
-RELEASES = Path(__file__).parent
 ARCHIVES = sorted(RELEASES.glob("*/state/*.tar.gz"))
 KINDS = ("images", "bootconfigs", "repos")
 BOOT = "/srv/boot"
+SECRET_WORD = "masked.iso"
 _STORE = "/srv/store"
 _BASE_INI = "/opt/scyld/clusterware/conf/base.ini"
 _TRANSIENT_CAUSES = ("head-unstable", "records-overwritten", "file-operation-failed")
@@ -49,6 +50,8 @@ WITH_AUTO_BACKUP = [archive for archive in ARCHIVES if "daemons" in expected(arc
 """The archives since 0.9.0. They also have the backup of head-agent.auto.ini, and the daemons that have run."""
 WITH_OUTAGE = [archive for archive in ARCHIVES if "failed_parts" in expected(archive)]
 """The archives since 0.11.0. They also have a failed part of a group, and a service whose bound unit has crashed."""
+WITH_SECRET = [archive for archive in ARCHIVES if "markers" in expected(archive)]
+"""The archives since 0.12.0. They also have the head's marker in the trash, and a text with a masked word."""
 
 
 def archive_id(archive):
@@ -165,6 +168,7 @@ def _upload(head):
 def _fill(head):
     names = "a.squashfs a.vmlinuz a.iso a.ks trashed.iso"
     head.run("sh", "-c", f'cd {_STORE}; for f in {names}; do echo "content of $f" > $f; done; touch -d -2days {names}')
+    head.write(f"{_STORE}/a.ks", f"url --url=http://head/repo?token={SECRET_WORD}\n")
     _create(head, "images", {"name": "image", "description": "Größe ✓", "content": {"filename": "a.squashfs"}})
     boot = {"name": "boot", "image": "image", "kernel": {"filename": "a.vmlinuz"}, "cmdline": "ks=http://head/a.ks"}
     _create(head, "bootconfigs", boot)
@@ -211,6 +215,7 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "transient_findings": transient,
         "daemons": services["daemons"],
         "failed_parts": services["part_failures"],
+        "markers": [marker.name for marker in head.path(_STORE).glob(".trash/head-*")],
         "recorded_at": datetime.now(UTC).isoformat(),
         "failed_files": incidents.wait_for_finding(head, "file-operation-failed")["items"],
         "records": {kind: head.api("GET", f"/{kind}").data for kind in (*KINDS, "heads")},

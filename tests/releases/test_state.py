@@ -127,6 +127,14 @@ def check_auto_values(head, old, origin=AUTO_CONFIG):
     assert {f"{one['section']}.{one['key']}": one["value"] for one in settings} == old["auto"]
 
 
+def check_marker(head, old):
+    """tar has given the marker another inode, so the agent writes it anew. A head of the release must still read it."""
+    (marker,) = head.path(head.store).glob(".trash/head-*")
+    assert [marker.name] == old["markers"]
+    wait_for(lambda: f'"inode":{marker.stat().st_ino},' in marker.read_text(), "the renewal of the marker")
+    assert json.loads(marker.read_text()).keys() >= {"name", "machine", "inode", "directory_inode", "born"}
+
+
 def check_boot_directory(head, old):
     head.run("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--wait")
     assert what_nodes_load(served(head)) == what_nodes_load(old["served"])
@@ -181,6 +189,8 @@ def test_the_state_opens_whole(machines, archive):
         if "auto" in old:  # Since 0.8.0.
             check_auto_values(head, old)
             repair_trash(head)
+        if "markers" in old:  # Since 0.12.0.
+            check_marker(head, old)
         if "prune" in old:  # Since 0.3.0.
             check_revoked_token(head, client, old)
             check_uploads(head, old)

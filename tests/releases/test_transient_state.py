@@ -10,6 +10,7 @@ import pytest
 
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig
+from agent.files.references.texts import memory
 from agent.heartbeat import losses
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.records.backup_directory import BackupDirectory
@@ -20,9 +21,11 @@ from agent.tls.cluster_members import ClusterMembers, Head
 from tests.releases.incidents import BOUND_SERVICE, CRASHES, FAILED_PART, GROUP, STOPPED_SERVICE
 from tests.releases.state import (
     RELEASES,
+    SECRET_WORD,
     WITH_AUTO_BACKUP,
     WITH_INCIDENTS,
     WITH_OUTAGE,
+    WITH_SECRET,
     archive_id,
     expected,
     unpack_state,
@@ -51,6 +54,7 @@ def test_the_release_that_introduced_this_state_has_recorded_it():
     assert {"782cbaba-single", "782cbaba-etcd"} <= set(map(archive_id, WITH_AUTO_BACKUP))
     assert {"22de2b27-single", "22de2b27-etcd"} <= set(map(archive_id, WITH_OUTAGE))
     assert RELEASES / "22de2b27/state/lost-heads.json" in WITH_DOWNTIMES
+    assert {"495157ef-single", "495157ef-etcd"} <= set(map(archive_id, WITH_SECRET))
 
 
 def test_the_backups_keep_their_marks(archive, clock, tmp_path):
@@ -139,3 +143,11 @@ async def test_a_part_stays_failed_when_it_later_looks_stopped(archive, tmp_path
     saved = saved_state.SavedStateFile(JsonStateFile(DISKS, unpack_state(archive, tmp_path) / saved_state.STATE_FILE))
     await saved.load()
     assert saved.restore_parts(Unit(group, stopped_parts=(part,))).failed_parts == (part,)
+
+
+@pytest.mark.parametrize("archive", WITH_SECRET, ids=archive_id)
+async def test_a_masked_word_stays_masked(archive, tmp_path):
+    file = JsonStateFile(DISKS, unpack_state(archive, tmp_path) / memory.STATE_FILE)
+    texts = await memory.TextMemory(file, LiveConfig(Config())).list_texts()
+    words = [word for text in texts for line in text.scan.lines for word in line]
+    assert {word.is_secret for word in words if SECRET_WORD in word.text} == {True}
