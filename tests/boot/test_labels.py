@@ -43,7 +43,7 @@ def find_problems(place, types, mode="1"):
     return [finding for finding in findings if finding.level != "ok"]
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 @pytest.mark.parametrize(
     ("types", "restored", "adds_rule"),
     [
@@ -71,7 +71,7 @@ def test_a_wrong_label_is_a_warning_with_its_correction(tmp_path, types, restore
     assert ("a rule of your own" in finding.todo) == adds_rule
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 @pytest.mark.parametrize(
     ("types", "mode"),
     [

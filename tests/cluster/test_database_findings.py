@@ -24,6 +24,8 @@ from agent.heads.findings import HeadFacts, check_head_states, check_names
 from agent.records.etcd.errors import NoQuorum
 from tests.support.agents.cluster_heads import cluster_heads, form_cluster
 
+pytestmark = pytest.mark.own_marks
+
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)
 
@@ -217,6 +219,8 @@ def test_a_connected_member_behind_a_silent_agent_is_not_said_to_fail():
 
 
 @pytest.mark.release
+@pytest.mark.root
+@pytest.mark.etcd
 async def test_etcd_tells_which_members_are_connected(tmp_path):
     async with cluster_heads(tmp_path, 3) as heads:
         await form_cluster(*heads)

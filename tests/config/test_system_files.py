@@ -102,7 +102,7 @@ def test_the_agent_may_write_to_the_store_with_its_group() -> None:
     assert "SupplementaryGroups=48\n" in drop_in
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 @pytest.mark.parametrize("gid", [0, 2_000_000_001], ids=["root", "without a name"])
 def test_the_agent_does_not_get_every_group(gid: int, tmp_path: Path) -> None:
     os.chown(tmp_path, -1, gid)
@@ -110,7 +110,7 @@ def test_the_agent_does_not_get_every_group(gid: int, tmp_path: Path) -> None:
     assert "SupplementaryGroups" not in render(Config(), store_group_id(tmp_path))[SERVICE_DROP_IN]
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 def test_the_agent_does_not_get_the_group_of_a_link(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path)
     os.chown(tmp_path, -1, 1)

@@ -8,6 +8,7 @@ import json
 import random
 import signal
 import ssl
+import tempfile
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from itertools import permutations
@@ -24,6 +25,7 @@ from agent.copies.upload_names import upload_name
 from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready, started
 from tests.support.ctl.running import Done, ctl
 from tests.support.ctl.terminal import at_terminal
+from tests.support.scratch import find_large_place
 from tests.support.waiting import eventually, wait_for
 from tests.support.web.http import client
 
@@ -92,9 +94,10 @@ def kill(head: Daemon) -> None:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[list[Daemon]]:
+async def cluster() -> AsyncIterator[list[Daemon]]:
     with ExitStack() as stack:
-        yield await start_heads(tmp_path_factory.mktemp("copies"), stack, 3)
+        directory = stack.enter_context(tempfile.TemporaryDirectory(dir=find_large_place()))
+        yield await start_heads(Path(directory), stack, 3)
 
 
 @pytest_asyncio.fixture(loop_scope="module")
@@ -346,6 +349,7 @@ async def test_only_a_head_with_its_certificate_gets_files_and_only_regular_ones
         assert answer.status == 403
 
 
+@pytest.mark.leases
 async def test_the_reserve_stops_a_fetch_and_the_replaced_file_stays(heads: list[Daemon]) -> None:
     one, two, _ = heads
     old, new = File(), File()
@@ -402,6 +406,7 @@ async def _progress(head: Daemon) -> dict[str, float]:
 @pytest.mark.release
 @pytest.mark.asyncio(loop_scope="function")
 @pytest.mark.parametrize("is_part_spoilt", [False, True])
+@pytest.mark.leases
 async def test_a_killed_head_continues_and_keeps_the_replaced_file(tmp_path: Path, *, is_part_spoilt: bool) -> None:
     with ExitStack() as stack:
         one, two = await start_heads(tmp_path, stack, 2)

@@ -76,7 +76,7 @@ def test_a_missing_confirmation_is_data(tmp_path):
     assert "--yes" in data["error"]
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 def test_a_failure_after_a_change_says_so(tmp_path):
     answers = {
         "GET /head/peerurl": restarting("sqlite"),

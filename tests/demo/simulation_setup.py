@@ -49,6 +49,8 @@ def _check_packages() -> None:
     # A distribution builds PyGObject only for its default Python.
     if installer and (IMPORT_ERROR is None or sys.executable == "/usr/bin/python3"):
         needs += f". As root, run:\n  {installer} install {' '.join(missing.values())}"
+    elif installer == "dnf" and os.geteuid() != 0:
+        needs += ". On RHEL, run `make demo` once as root, which installs and compiles that"
     raise SimulationUnavailable(needs)
 
 

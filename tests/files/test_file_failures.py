@@ -112,7 +112,7 @@ async def test_a_failed_deletion_in_the_background_lasts_until_it_succeeds(setup
     assert await lasting(setup) == {}
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_a_slot_of_root_shows_before_any_deletion(root, files):
     write(root, [".trash/0001/old.iso"])
     with as_agent():

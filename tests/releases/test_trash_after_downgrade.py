@@ -9,7 +9,7 @@ from tests.support.booted.packages import previous_tree
 from tests.support.machine.store_files import put
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.release, pytest.mark.room]
+pytestmark = [pytest.mark.release, pytest.mark.room, pytest.mark.leases]
 
 NAMES = ["a.iso", "tree/b.img", "tree/c.img", "d.iso"]
 """More than a new trash has slots."""

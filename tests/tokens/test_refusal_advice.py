@@ -12,7 +12,7 @@ async def list_images(head, token):
         return answer.status, (await answer.json()).get("reason")
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_the_command_in_a_refusal_makes_a_token_that_works(tmp_path):
     async with LocalHead(tmp_path).running() as head:
         revoked = await head.make_token("HeadsRead")

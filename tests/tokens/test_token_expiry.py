@@ -54,7 +54,7 @@ def test_a_new_token_is_listed_with_its_lifespan(seconds, shown):
     assert format_age(rfc3339(NOW + timedelta(seconds=seconds - 5)), NOW.timestamp()) == f"in {shown}"
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_the_advice_ends_the_warning(tmp_path):
     clock = StillClock()
     clock.set_back(clock.now().timestamp() - time.time())

@@ -144,7 +144,7 @@ async def test_a_token_needs_the_socket_a_database_and_a_key(here: LocalHead, tl
     assert (status, "it is damaged" in body["reason"]) == (503, True)
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_the_caller_on_the_socket_has_its_uid(here: LocalHead) -> None:
     here.directory.chmod(0o711)
     here.unix.chmod(0o666)

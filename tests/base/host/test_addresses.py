@@ -77,7 +77,7 @@ def test_a_head_has_the_names_of_hosts_and_of_its_search_domains(tmp_path: Path)
         ("0.0.0.0", "::1", False),
     ],
 )
-@pytest.mark.root
+@pytest.mark.uid0
 def test_a_port_is_taken_only_if_etcd_could_not_listen(listener: str, address: str, *, taken: bool) -> None:
     """The IPv6 listener accepts no IPv4. A listener of this user is etcd itself."""
     with socket.create_server((listener, 0), family=socket.AF_INET6 if ":" in listener else socket.AF_INET) as server:

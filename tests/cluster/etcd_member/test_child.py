@@ -19,6 +19,8 @@ from agent.systemd.units import JobType
 from tests.base.skipping_loop import without_waiting
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.scripts
+
 SHOW_SIGNALS = """
 import ctypes, os
 PR_GET_PDEATHSIG = 2

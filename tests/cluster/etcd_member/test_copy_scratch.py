@@ -20,6 +20,8 @@ from tests.base.skipping_loop import without_waiting
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.scripts
+
 
 class Copy:
     """A `MemberCopy`, and a systemd whose start of the temporary etcd has this `result`, by default a timeout."""

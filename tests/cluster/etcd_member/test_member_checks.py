@@ -18,6 +18,8 @@ from tests.support.etcd.unit import EtcdProcess
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.scripts
+
 ADD_VOTER, ADD_LEARNER = 0, 3
 
 

@@ -102,7 +102,7 @@ def test_a_slow_agent_is_unreachable(tmp_path: Path) -> None:
         ("token --join", "it is for root: use sudo"),
     ],
 )
-@pytest.mark.root
+@pytest.mark.uid0
 def test_other_users_are_denied(words: str, text: str) -> None:
     # pytest's directories are closed to other users.
     with tempfile.TemporaryDirectory(dir="/tmp") as directory, scripted(Path(directory), ANSWERS) as agent:

@@ -60,7 +60,7 @@ def recover(tmp_path, plan):
         return ctl(agent.socket, "database", "recover")
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 def test_a_recovery_whose_plan_fails_does_not_describe_the_copy(tmp_path):
     done = recover(tmp_path, BUG)
     assert done.returncode == 1
@@ -68,7 +68,7 @@ def test_a_recovery_whose_plan_fails_does_not_describe_the_copy(tmp_path):
     assert "The copy" not in done.stdout + done.stderr
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 def test_an_agent_without_plans_recovers_with_its_copy(tmp_path):
     done = recover(tmp_path, refused(405, "GET is not a method of this path", "method-not-allowed"))
     assert "The copy on this head has 0 images" in done.stdout + done.stderr

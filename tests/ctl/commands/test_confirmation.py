@@ -25,7 +25,7 @@ from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, files, head, h
 from tests.support.ctl.scripted_agent import Answers, Envelope, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
-pytestmark = pytest.mark.root
+pytestmark = pytest.mark.uid0
 
 FILE = {"filename": "x.iso", "kind": "ISO 9660", "size": 3 * 2**20, "modified": "-", "reason": "unreferenced"}
 TRASHED = {"filename": "x.iso", "slot": "00", "size": 2048, "removed": "-"}

@@ -18,6 +18,8 @@ from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, doctor_
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.machine.small_disk import RARE_XFS, small_disk
 
+pytestmark = [pytest.mark.own_marks, pytest.mark.uid0]
+
 FINDING = json.loads(json.dumps(to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))))
 REPORT = to_builtins(doctor_report(uid=TWO, description="rack-b", version="0.2.0")) | {"findings": [FINDING]}
 
@@ -122,6 +124,7 @@ def test_a_report_works_without_an_agent(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("filesystem", ["tmpfs", RARE_XFS])
+@pytest.mark.root
 def test_a_report_on_a_full_disk_leaves_nothing(tmp_path: Path, filesystem: str) -> None:
     config = configure(tmp_path)
     with small_disk(tmp_path / "small", kilobytes=1024, filesystem=filesystem) as disk:

@@ -18,7 +18,7 @@ from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_an
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
-pytestmark = pytest.mark.root
+pytestmark = pytest.mark.uid0
 
 ALONE = {ONE: head(ONE, "rack-a")}
 CA = f"-----BEGIN CERTIFICATE-----\n{base64.b64encode(b'ca').decode()}\n-----END CERTIFICATE-----\n"

@@ -17,6 +17,8 @@ from tests.support.agents.cluster_heads import LONG, cluster_heads, form_cluster
 from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.own_marks
+
 CLIENTS = 8
 
 
@@ -83,6 +85,8 @@ async def test_concurrent_maintenance_requests_to_a_single_head_do_not_interfere
 
 
 @pytest.mark.release
+@pytest.mark.root
+@pytest.mark.etcd
 async def test_a_migration_a_join_and_a_leave_are_each_carried_out_once(tmp_path):
     async with cluster_heads(tmp_path, 2) as (first, second):
         await change_membership(first, "/database/migrate")
@@ -97,6 +101,8 @@ async def test_a_migration_a_join_and_a_leave_are_each_carried_out_once(tmp_path
 
 
 @pytest.mark.release
+@pytest.mark.root
+@pytest.mark.etcd
 async def test_an_eviction_and_a_recovery_are_each_carried_out_once(tmp_path):
     async with cluster_heads(tmp_path, 3) as (first, second, third):
         await form_cluster(first, second, third)

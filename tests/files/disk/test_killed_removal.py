@@ -15,7 +15,7 @@ from tests.files.disk.killing import kill_at_first_removal
 from tests.files.disk.removal_process import run, start
 from tests.support.machine.file_trees import present, write
 
-pytestmark = pytest.mark.root
+pytestmark = pytest.mark.uid0
 
 NOBODY = 65534
 FILES = 2000

@@ -86,7 +86,7 @@ class Meanwhile(set[str]):
         return super().__contains__(name)
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_a_scan_finds_only_regular_files(root: Path, files: LocalFileStore, tmp_path: Path) -> None:
     write(root, ["plain", "folder/inner", "lost+found/#12"])
     write(tmp_path, ["outside/precious"])

@@ -25,6 +25,8 @@ from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present, write
 from tests.support.machine.loop_disk import loop_disk
 
+pytestmark = [pytest.mark.own_marks, pytest.mark.uid0]
+
 AGENT = 65534
 """The user and the group that stand for the agent's."""
 GROUP = grp.getgrgid(AGENT).gr_name
@@ -218,6 +220,7 @@ async def test_the_command_for_a_store_that_root_has_created_sets_the_group_of_n
         await files.prepare_removal()
 
 
+@pytest.mark.root
 async def test_a_read_only_mount_is_reported_as_such(tmp_path: Path) -> None:
     """As ext4 does by itself after an error."""
     with loop_disk(tmp_path / "store", "tmpfs") as root:

@@ -41,6 +41,8 @@ from tests.support.waiting import wait_for
 from tests.support.web.http import AllowAll, client, served
 from tests.support.web.routes import agent_routes
 
+pytestmark = pytest.mark.own_marks
+
 CONTENT = "/image/a/content"
 PAST, MODIFIED = "Sun, 09 Sep 2001 01:46:39 GMT", "Sun, 09 Sep 2001 01:46:40 GMT"
 OLD, NEW = b"0123456789", os.urandom(2 * BLOCK_BYTES + 7)
@@ -241,6 +243,7 @@ async def test_a_broken_connection_leaves_nothing(head, size, sent):
     await assert_unchanged(head)
 
 
+@pytest.mark.root
 async def test_a_full_disk_leaves_nothing_and_two_uploads_do_not_count_on_the_same_space(tmp_path):
     with small_disk(tmp_path / "store", 3072) as disk:
         async with serving(tmp_path) as head:
@@ -312,6 +315,7 @@ async def test_only_a_refusal_of_the_record_removes_the_file_at_once(tmp_path):
 
 
 @pytest.mark.release
+@pytest.mark.etcd
 async def test_without_a_quorum_at_the_end_the_file_waits_for_the_outcome(tmp_path):
     with etcd(3) as cluster:
         async with serving(tmp_path, open_store(cluster, "/upload/")) as head:

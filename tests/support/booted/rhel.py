@@ -22,10 +22,13 @@ case " $* " in
 *" repolist "*) printf '%s\\n' 'appstream  AppStream  enabled' 'crb-debug  CRB  disabled' 'crb  CRB  disabled' ;;
 *) echo "$*" >> "$DNF_LOG" ;;
 esac
+case " $* " in *" python3.12 "*) ln -sf "$PYTHON_3_12" "${0%/*}" ;; esac
 """
-_MAKE = """
+_ENTER = """
 mount --bind "$0/os-release" /etc/os-release
 mount --bind "$0/bin/python3" /usr/bin/python3
+"""
+_BUILD = """
 mount --mkdir -t tmpfs -o noexec none "$0/noexec"
 TMPDIR="$0/noexec" make rpm
 make install "DESTDIR=$0/installed"
@@ -46,7 +49,7 @@ def build() -> Path:
         if kept.exists():
             return kept
         shutil.rmtree(tree / "build")
-        _make(work, tree)
+        _run(work, tree, _BUILD)
         results = tree / "build/packages"
         shutil.move(work / "dnf.log", results)
         shutil.move(work / "installed/usr/libexec/clusterware-head-agent", results / "programs")
@@ -67,7 +70,15 @@ def boot(run: Heads, name: str) -> Head:
     return head
 
 
-def _make(work: Path, tree: Path) -> None:
+def run_demo(work: Path) -> str:
+    """Run `make demo` in a new copy of the checkout, and return its output. `work` gets dnf.log."""
+    tree = work / "checkout"
+    tree.mkdir()
+    subprocess.run(["cp", "-r", "agent", "packaging", "tests", "Makefile", tree], cwd=CHECKOUT, check=True)
+    return _run(work, tree, "make demo")
+
+
+def _run(work: Path, tree: Path, commands: str) -> str:
     (work / "os-release").write_text(_OS_RELEASE)
     _link_programs(work / "bin")
     environment = {
@@ -75,22 +86,23 @@ def _make(work: Path, tree: Path) -> None:
         "PATH": str(work / "bin"),
         "PKG_CONFIG_PATH": str(VERSIONS / "glib/lib/pkgconfig"),
         "DNF_LOG": str(work / "dnf.log"),
+        "PYTHON_3_12": str(VERSIONS / "python3.12/bin/python3.12"),
         "MAKEFLAGS": "",  # Those of `make test-release`.
     }
-    argv = ["unshare", "--mount", "sh", "-ec", _MAKE, str(work)]
+    argv = ["unshare", "--mount", "sh", "-ec", _ENTER + commands, str(work)]
     done = subprocess.run(argv, cwd=tree, env=environment, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise RuntimeError(f"cannot build the rpm: {done.stdout[-2000:]}{done.stderr[-4000:]}")
+        raise RuntimeError(f"make has failed: {done.stdout[-2000:]}{done.stderr[-4000:]}")
+    return done.stdout
 
 
 def _link_programs(directory: Path) -> None:
-    """Fill a directory for the PATH: this machine's programs, but RHEL's Pythons and package manager."""
+    """Fill a directory for the PATH: this machine's programs, but RHEL's Python and package manager, and no etcd."""
     directory.mkdir()
     programs = {path.name: path for place in ("/usr/sbin", "/usr/bin") for path in Path(place).iterdir()}
     for name, path in programs.items():
-        if not name.startswith(("apt", "dpkg", "dnf", "python", "pip")):
+        if not name.startswith(("apt", "dpkg", "dnf", "etcd", "python", "pip")):
             (directory / name).symlink_to(path)
-    (directory / "python3.12").symlink_to(VERSIONS / "python3.12/bin/python3.12")
     scripts = {"dnf": _DNF, "python3": f'#!/bin/sh\nexec "{VERSIONS}/python3.9/bin/python3.9" "$@"\n'}
     for name, text in scripts.items():
         (directory / name).write_text(text)

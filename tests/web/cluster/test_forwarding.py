@@ -58,7 +58,7 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Local
 
 
 @pytest.mark.parametrize("path", ["/test/local", "/test/root", "/database/backups"])
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str) -> None:
     first, second = heads
     status, envelope = await first.ask("GET", path, headers={"X-Head": second.uid})

@@ -32,7 +32,7 @@ def test_a_save_that_fails_keeps_the_old_file_and_leaves_no_other(
     assert [file.read_text() for file in path.parent.iterdir()] == ["mine"]
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 async def test_a_file_of_the_wrong_kind_is_refused_with_the_right_command(tmp_path):
     saved = tmp_path / "saved.json"
     packed = tmp_path / "saved.json.gz"

@@ -105,7 +105,7 @@ def test_the_trash_is_emptied_and_kept_files_are_named(tmp_path: Path) -> None:
     assert forced.stdout == "Deleted permanently: 1 file, 2.0 KiB.\n"
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 def test_an_empty_kind_of_the_platform_is_confirmed(tmp_path: Path) -> None:
     with scripted(tmp_path, {"POST /head/files/accept-empty": ok("repos")}) as agent:
         done = ctl(agent.socket, "files", "accept-empty", "repos")

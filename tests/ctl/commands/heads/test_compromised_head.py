@@ -12,7 +12,7 @@ from tests.support.ctl.running import Done, ctl, head, heads_answer, no_sole_fil
 from tests.support.ctl.scripted_agent import Answers, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.uid0, pytest.mark.scripts]
 
 ME, BAD, OLD, NEW, REKEYED = (digit * 32 for digit in "12345")
 TOKEN = {"subject": "x", "expires": "2030-01-01T00:00:00.000Z"}

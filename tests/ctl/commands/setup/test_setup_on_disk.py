@@ -24,7 +24,7 @@ from agent.heads.wire import StopCheck, StopObstacle
 from tests.support.ctl.running import ONE, TWO, doctor_report
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, scripted
 
-pytestmark = pytest.mark.root
+pytestmark = pytest.mark.uid0
 
 UNIT = pip_files.UNITS / SERVICE_UNIT
 AGENT_UID = 1234
@@ -188,6 +188,7 @@ def test_a_store_with_an_acl_is_not_opened_to_all_users(tmp_path: Path) -> None:
 
 
 @pytest.mark.release
+@pytest.mark.root
 @pytest.mark.parametrize(
     "directories",
     [{"store": "/disk/store"}, {"store": "/disk"}, {"state": "/disk/state"}, {"boot": "/disk/nodes"}],
@@ -222,6 +223,7 @@ def test_a_head_gets_no_empty_state_directory_in_place_of_its_own(
 
 
 @pytest.mark.release
+@pytest.mark.root
 def test_existing_directories_stay_as_they_are(tmp_path: Path) -> None:
     configure(tmp_path)
     write(tmp_path, StateConfig().directory / UID_FILE, ONE)
@@ -231,6 +233,7 @@ def test_existing_directories_stay_as_they_are(tmp_path: Path) -> None:
 
 
 @pytest.mark.release
+@pytest.mark.root
 def test_no_boot_directory_is_made_where_the_agent_cannot_see_it(tmp_path: Path) -> None:
     configure(tmp_path, boot="/home/nodes")
     assert run_in(tmp_path, "create()") == ""
@@ -266,6 +269,7 @@ def test_a_package_takes_over_nothing_if_pip_has_installed_nothing(tmp_path: Pat
 
 
 @pytest.mark.release
+@pytest.mark.root
 @pytest.mark.parametrize(
     ("unit", "obstacle", "checks"),
     [

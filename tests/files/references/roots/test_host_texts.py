@@ -158,6 +158,7 @@ async def test_an_overlay_that_a_script_has_mounted_keeps_its_layers(head, prefi
 
 @pytest.mark.release
 @pytest.mark.room
+@pytest.mark.leases
 @pytest.mark.parametrize("is_in_named_tree", [False, True])
 async def test_logs_crowd_out_no_kickstart_file(head, is_in_named_tree):
     for number in range(17):
@@ -188,6 +189,7 @@ async def test_the_menus_of_a_store_that_is_the_tftp_root_count(head, menu):
 
 @pytest.mark.release
 @pytest.mark.room
+@pytest.mark.leases
 async def test_large_lists_that_a_kickstart_file_names_crowd_out_none_of_its_scripts(head):
     first = put(head.store, "a0.txt", f"#{' ' * 1022}\n" * 2**14)
     for number in range(1, 5):
@@ -234,7 +236,7 @@ async def test_a_broken_disk_fails_the_search_with_the_key_unless_only_a_link_le
             await make_reader(tmp_path, (f"{server}/menus",), timeout=1).read()
 
 
-@pytest.mark.root
+@pytest.mark.uid0
 @pytest.mark.parametrize("forbidden", ["tftpboot", "tftpboot/a", "tftpboot/a/menu"])
 async def test_what_is_forbidden_keeps_its_references(forbidden):
     with tempfile.TemporaryDirectory() as place:
