@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent import __version__
 from tests.support.booted.packages import current_tree
 from tests.support.heads.layers import CHECKOUT
 
@@ -103,3 +104,13 @@ def test_no_file_is_in_two_packages(tmp_path: Path, current: Path) -> None:
     assert not of_agent & of_page
     assert "./usr/share/cockpit/clusterware-head-agent/manifest.json" in of_page
     assert not [name for name in of_agent if "cockpit" in name]
+
+
+@pytest.mark.parametrize("builder", ["build", "build-cockpit"])
+def test_a_higher_release_number_makes_an_update(tmp_path: Path, builder: str) -> None:
+    package = _build(builder, CHECKOUT, tmp_path, 0o022, PACKAGE_RELEASE="2")
+
+    assert subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True) == f"{__version__}-2\n"
+    with pytest.raises(subprocess.CalledProcessError) as refused:
+        _build(builder, CHECKOUT, tmp_path, 0o022, PACKAGE_RELEASE="2/x")
+    assert b"write a number" in refused.value.stderr

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agent.base.text.advice import Command, command
 
-BINDINGS = ("PyGObject>=3.42,<3.51", "systemd-python>=235")
+BINDINGS = ("PyGObject>=3.44.2,<3.51", "systemd-python>=235")
 """The extra `systemd` of pyproject.toml."""
 _SYSTEM_PYTHON = "/usr/bin/python3"
 

@@ -134,12 +134,13 @@ def _edit(path: Path, old: str, new: str) -> None:
 def _built(tree: Path, which: str, packaging: Path = CHECKOUT) -> Path:
     """Build the package of a tree, if it has changed, with the scripts and libraries of the tree `packaging`."""
     with _alone():
-        subprocess.run(["make", "--no-print-directory", "-s", _LIBRARIES], cwd=CHECKOUT, check=True)
+        subprocess.run(["make", "--no-print-directory", "-s", "deb-libraries"], cwd=CHECKOUT, check=True)
         place = KEPT / which / digest(tree, packaging)
         if not (packages := list(place.glob("*.deb"))):
             shutil.rmtree(place.parent, ignore_errors=True)
             # Compression would take most of the time, and no test needs it.
             environment = {**os.environ, "compression": "none", "libraries": str(_libraries(packaging))}
+            environment["bindings"] = str(CHECKOUT / "build/lib-python3.11")
             argv = [str(packaging / "packaging/deb/build"), str(tree), str(place)]
             done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=CHECKOUT, env=environment)
             if done.returncode:
