@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -57,10 +58,19 @@ class Workload:
         assert head.api("POST", "/database/clean").status == 200
 
     def measure_growth(self, step, repetitions: int) -> Footprint:
+        """A periodic job starts dozens of threads for a few seconds. So only a growth that lasts counts."""
         before = self._measure()
         for _ in range(repetitions):
             step()
-        return Footprint(*(now - then for now, then in zip(self._measure(), before, strict=True)))
+        samples = []
+
+        def is_level() -> bool:
+            samples.append(Footprint(*(now - then for now, then in zip(self._measure(), before, strict=True))))
+            return not find_leaks(samples[-1])
+
+        with suppress(TimeoutError):
+            wait_for(is_level, "idle threads to end", 30)
+        return samples[-1]
 
     def _measure(self) -> Footprint:
         return Footprint(
