@@ -30,7 +30,9 @@ _JOURNALCTL = (
 _SECRET_NAME = "(?:pass(?:wd|word|phrase)?|pwd|secret|token|credential|key|entitlement)"
 _SECRET_VALUE = r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s,;&"']+)"""
 _SYSTEM_ERROR = "|".join(re.escape(os.strerror(code)) for code in errno.errorcode)
-_SEPARATOR = rf"""\s*(?:=|:(?! (?:{_SYSTEM_ERROR})[.,;:)"']*(?:$|(?<=\W)\s)))\s*"""
+_UNKNOWN_SETTING = r"(?<=unrecognized key): [a-z_.-]+\d{,2}[a-z]*\s*$|(?<=_parse_next_key): Parsing error "
+"""Slurm's words for a misspelt line of its configuration."""
+_SEPARATOR = rf"""(?!{_UNKNOWN_SETTING})\s*(?:=|:(?! (?:{_SYSTEM_ERROR})[.,;:)"']*(?:$|(?<=\W)\s)))\s*"""
 """Between a name and its secret. In `host_key: Permission denied`, no secret follows."""
 _SECRET_HINT = "(?i)[?&]|pwd|pass|secret|token|credential|key|entitlement|bearer|authorization|cookie|eyJ|@"
 """Every line with a secret matches this. It is faster than `_SECRETS`."""

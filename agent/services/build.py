@@ -48,6 +48,8 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         clock,
         runtime.loops.jobs,
         paused=lambda unit: bool(supervisor.restarter.pauses.reason(unit)),
+        awaits_client=supervisor.states.awaits_client,
+        was_stopped=supervisor.states.was_stopped,
         on_failure=supervisor.restarter.wake.set,
         on_result=supervisor.states.refresh,
     )

@@ -20,7 +20,7 @@ from agent.services.journal.no_cause import advise_log_file
 from agent.services.state.advice import RELOAD_AGENT, advise_reading, agent_verb, next_command
 from agent.services.state.assessment import Assessment
 from agent.services.state.problems import HEALTH_CHECK_FAILED, SERVICES_CHECK, Problem
-from agent.services.state.unit_status import is_up
+from agent.services.state.unit_status import status
 from agent.services.supervisor import Supervisor
 from agent.systemd.units import Unit
 
@@ -81,7 +81,7 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     states = _assess_all(supervisor)
     ready = sum(state.is_available for state in states.values())
     expected = sum(state.is_expected for state in states.values())
-    up = sum(map(is_up, supervisor.units))
+    up = sum(status(unit) == "up" for unit in supervisor.units)
     line = ServicesLine(up, len(states), supervisor.paused_until, ready, expected)
     failed = {
         short_name(unit.name): culprit

@@ -10,7 +10,7 @@ from agent.base.text.service_names import short_name
 from agent.services.health.checker import HealthChecker
 from agent.services.restart.restarter import RestartCount
 from agent.services.state.problems import HEALTH_CHECK_FAILED
-from agent.services.state.unit_status import is_enabled, is_up
+from agent.services.state.unit_status import is_up
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceState
 from agent.web.metrics.exposition import counter, gauge
@@ -48,6 +48,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
         "cause",
         "level",
     )
+    # It stays 1 in the state no-process, which has its own alert.
     yield gauge("unit_up", "1 if the service is up.", {name: is_up(unit) for name, unit in units.items()}, "unit")
     yield gauge(
         "unit_state",
@@ -59,7 +60,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     yield gauge(
         "unit_enabled",
         "1 if the service is enabled.",
-        {name: is_enabled(unit) for name, unit in units.items()},
+        {name: unit.is_enabled for name, unit in units.items()},
         "unit",
     )
     yield gauge(

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from agent.base.errors import Unavailable
 from agent.base.state_file import PersistentState, Timestamp
-from agent.services.state.unit_status import ONE_SHOT
+from agent.services.state.unit_status import runs_to_completion
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import is_valid_service_name
 from agent.systemd.stop_causes import StopCause
@@ -133,6 +133,11 @@ class SavedStateFile:
         self._lock = asyncio.Lock()
         self.state = SavedState()
 
+    @property
+    def unit_names(self) -> set[str]:
+        """The units that have run, or were stopped or restarted."""
+        return {*self.state.daemons, *self.state.stops, *self.state.restarts}
+
     async def load(self) -> None:
         """Read the file. Log a warning for each part that is not valid, and start without it."""
         if self._file is None:
@@ -227,7 +232,7 @@ class SavedStateFile:
         """Record that an operator stopped a unit."""
         if (known := self.state.failures.get(unit.name)) is not None:
             known.stopped = True
-        elif unit.active_state == "inactive" and unit.type != ONE_SHOT and unit.condition_met:
+        elif unit.active_state == "inactive" and not runs_to_completion(unit) and unit.condition_met:
             self.state.stops[unit.name] = unit.since
 
     def was_stopped(self, unit: Unit) -> bool:

@@ -18,7 +18,7 @@ from agent.base.errors import AgentError
 from agent.base.jobs.loops import Loops, run_forever
 from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, Text, Worded
-from agent.base.text.service_names import full_name, short_name
+from agent.base.text.service_names import find_known_aliases, full_name, short_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
 from agent.services.actions import own_unit
@@ -176,7 +176,9 @@ class Supervisor:
 
     def apply_config(self) -> None:
         """Apply a changed configuration."""
-        self._manager.select_units([full_name(pattern) for pattern in self._live.config.services.patterns])
+        patterns = self._live.config.services.patterns
+        selection = [*map(full_name, patterns), *find_known_aliases(patterns).values()]
+        self._manager.select_units(selection, seen_before=self._saved.unit_names)
         self.restarter.wake.set()
 
     async def parse_request(self, body: Mapping[str, Any]) -> ActionRequest:
@@ -340,8 +342,7 @@ class Supervisor:
                     self.states.start_errors.pop(name, None)
                 self._on_snapshot(units, booted_at)
             case TriggersChanged(triggers):
-                self.states.triggers = triggers
-                self.states.refresh()
+                self.states.update_triggers(triggers)
             case UnitChanged(unit):
                 self._update_unit(unit)
             case UnitRemoved(name):

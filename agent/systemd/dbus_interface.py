@@ -76,7 +76,14 @@ _SIGNALLED_PROPERTIES = {
 
 _STATE_PROPERTIES = ("ActiveState", "SubState", "Job")
 
-_FIELDS_OF_LOADED = ("condition_met", "refuses_start", "refuses_stop", "is_init_script", "is_wanted")
+_FIELDS_OF_LOADED = (
+    "condition_met",
+    "refuses_start",
+    "refuses_stop",
+    "remains_after_exit",
+    "is_init_script",
+    "is_wanted",
+)
 
 UnitFields = Mapping[str, Any]
 """New values of the fields of a Unit."""
@@ -151,6 +158,8 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
     if fields.get("sub_state") == "running":
         fields["had_process"] = True
         fields["has_completed"] = False
+    if fields.get("sub_state") == "exited":
+        fields["was_active"] = True
     if "InvocationID" in values:
         fields["invocation_id"] = bytes(values["InvocationID"]).hex()
     if "Job" in values:
@@ -206,6 +215,8 @@ def keep_known_fields(old: Unit | None, read: Unit) -> Unit | None:
         read = replace(read, **{name: getattr(old, name) for name in _FIELDS_OF_LOADED})
     if old is not None and old.type:  # The signals are more exact than the timestamps.
         read = replace(read, had_process=old.had_process or read.sub_state == "running")
+    if old is not None and old.was_active:
+        read = replace(read, was_active=True)
     if old is not None and old.active_state == read.active_state and read.since in (old.since, 0):
         read = replace(read, since=old.since, stop_requested=old.stop_requested, main_exit=old.main_exit)
     return apply_fields(read, {})

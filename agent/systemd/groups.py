@@ -14,7 +14,7 @@ class Group(NamedTuple):
 
     parts: frozenset[str]
     unsupervised: frozenset[str]
-    """The parts that the agent does not follow, neither directly nor through a nested group."""
+    """The parts that the agent does not supervise, neither directly nor through a nested group."""
     required: frozenset[str]
 
 
@@ -25,7 +25,7 @@ class _Relations(NamedTuple):
     required: frozenset[str] = frozenset()
 
 
-async def read_groups(systemd: SystemdProxy, names: Collection[str], followed: Collection[str]) -> dict[str, Group]:
+async def read_groups(systemd: SystemdProxy, names: Collection[str], supervised: Collection[str]) -> dict[str, Group]:
     """Read the parts of loaded units. Omit the units that have none. Raises BusError."""
     relations: dict[str, _Relations] = {}
     new = list(names)
@@ -33,7 +33,7 @@ async def read_groups(systemd: SystemdProxy, names: Collection[str], followed: C
         found = await asyncio.gather(*(_read_relations(systemd, name) for name in new))
         relations.update(zip(new, found, strict=True))
         new = list({part for unit in found for part in unit.parts} - relations.keys())
-    return {name: _to_group(name, relations, followed) for name in names if relations[name].parts}
+    return {name: _to_group(name, relations, supervised) for name in names if relations[name].parts}
 
 
 async def _read_relations(systemd: SystemdProxy, unit: str) -> _Relations:
@@ -48,10 +48,10 @@ async def _read_relations(systemd: SystemdProxy, unit: str) -> _Relations:
     return _Relations(parts | (bound - clients), required)
 
 
-def _to_group(name: str, relations: Mapping[str, _Relations], followed: Collection[str]) -> Group:
+def _to_group(name: str, relations: Mapping[str, _Relations], supervised: Collection[str]) -> Group:
     return Group(
         parts=_find_services(name, lambda unit: relations[unit].parts),
-        unsupervised=_find_services(name, lambda unit: relations[unit].parts.difference(followed)),
+        unsupervised=_find_services(name, lambda unit: relations[unit].parts.difference(supervised)),
         required=_find_services(name, lambda unit: relations.get(unit, _Relations()).required),
     )
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import structlog
 
+from agent.base.text.service_names import find_known_aliases
 from agent.systemd import dbus_interface
 from agent.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, pack_values, unpack_values
 from agent.systemd.dbus_interface import (
@@ -89,8 +90,8 @@ class SystemdProxy:
         (jobs,) = await self.call_manager("ListJobs")
         return {job[1] for job in jobs if job[2] == job_type}
 
-    async def list_units(self, selection: dbus_interface.UnitFilter) -> UnitListing:
-        """All units of the selection that are loaded or installed."""
+    async def list_units(self, selection: dbus_interface.UnitFilter, known: Iterable[str] = ()) -> UnitListing:
+        """All units of the selection that are loaded or installed, and the enabled instances among the `known`."""
         files, rows = await asyncio.gather(
             self._call_for_list("ListUnitFilesByPatterns", "(asas)", [], selection.systemd_patterns),
             self._call_for_list("ListUnitsByPatterns", "(asas)", [], selection.systemd_patterns),
@@ -100,10 +101,18 @@ class SystemdProxy:
             name: state for name, state in states.items() if name in selection and not dbus_interface.is_template(name)
         }
         loaded = {row[0]: row for row in rows if row[0] in selection}
+        for name in known:
+            is_unloaded_instance = "@" in name and name in selection and name not in loaded
+            # Not `enabled-runtime`: a generator links postfix@- to postfix even if that is disabled.
+            if is_unloaded_instance and await self.file_state(name) == "enabled":
+                installed[name] = "enabled"
         others = [name for name in installed if name not in loaded]
         # systemd loads these units for a moment. It answers with the primary name of an alias.
         answers = await self._call_for_list("ListUnitsByNames", "(as)", others) if others else []
         aliases: dict[str, set[str]] = {}
+        for alias, primary in find_known_aliases(selection.patterns).items():
+            if alias not in installed:
+                aliases[primary] = {alias}
         unloaded: dict[str, Any] = {}
         for name, row in zip(others, answers, strict=True):
             if row[0] != name:
@@ -114,7 +123,7 @@ class SystemdProxy:
             *(self._read_unit(row, installed, with_fields=True) for row in loaded.values()),
             *(
                 self._read_unit(
-                    row, installed, with_fields=row[3] != "inactive" or states.get(name) in _STARTED_AT_BOOT
+                    row, installed, with_fields=row[3] != "inactive" or installed.get(name) in _STARTED_AT_BOOT
                 )
                 for name, row in unloaded.items()
             ),
@@ -333,6 +342,9 @@ class SystemdProxy:
         fields = {"main_pid": main_pid, "restarts": restarts, "result": result, "type": kind}
         fields["since"] = dbus_interface.valid_timestamp(since)
         fields |= {"refuses_start": refuses_start, "refuses_stop": refuses_stop}
+        if kind == "oneshot":
+            remains, became_active = await asyncio.gather(service("RemainAfterExit"), unit("ActiveEnterTimestamp"))
+            fields |= {"remains_after_exit": remains, "was_active": bool(became_active)}
         if active_state in ACTIVE_STATES:
             freezer_state, reload_result = await asyncio.gather(unit("FreezerState"), service("ReloadResult"))
             fields |= {"freezer_state": freezer_state, "reload_result": reload_result}

@@ -79,3 +79,9 @@ def test_other_text_is_not_changed(text: str) -> None:
 def test_a_finding_about_a_key_can_be_read() -> None:
     line = "failed   SSH key, /etc/ssh/host_key: cannot be used, password: {}\n"
     assert redact_findings(line.format("Hunter2"), ["this head", "/etc/ssh/host_key"]) == line.format("***")
+
+
+def test_the_name_of_a_misspelt_setting_is_no_secret() -> None:
+    line = "slurmctld: error: _parse_next_key: Parsing error at unrecognized key: SchedulerTyp\n"
+    assert redact_secrets(line) == line
+    assert redact_secrets("unrecognized key: a81f09c2d77e") == "unrecognized key: ***"

@@ -283,6 +283,8 @@ class Month:
         she.types("cw-headctl setup")
         she.looks_at_the_heads()
         assert "health check passed" in she.runs("cw-headctl services status dnsmasq", one)
+        she.skips("systemctl edit", because="tests/services/test_booted_real_daemons.py has the real dhcpd")
+        assert page.file("PIDFile=")
 
     def monitor(self, page: Page) -> None:
         she = self.she

@@ -187,7 +187,7 @@ async def test_a_failed_part_outside_the_patterns_is_known_until_its_reset(machi
         await machine.systemd.ended(machine.systemd.start(name))
     parts = ("clusterware-part.service", "part.service")
     for name in parts:
-        machine.systemd.install(name, Spec(part_of=group))
+        machine.systemd.install(name, Spec(part_of=group), "enabled")
         await machine.systemd.ended(machine.systemd.start(name))
     async with machine.agent() as first:
         await first.table.wait_until_current(ask_systemd=True)

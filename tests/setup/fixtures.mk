@@ -68,6 +68,14 @@ build/daemons: | release-packages
 	    default-jre-headless gunicorn keepalived mariadb-server mosquitto munge nginx openssh-server redis-server slapd \
 	    slurmctld squid tftpd-hpa tomcat10
 
+# Those of tests/services/daemons/packages.py.
+test-release test-rare: $(addprefix build/daemon-packages/,chrony isc-dhcp-server postfix apache2 tftpd-hpa)
+test-rare: $(addprefix build/daemon-packages/,atftpd cron kea-dhcp4-server memcached munge nginx openssh-server powerman \
+    prometheus-node-exporter rsync rsyslog slurmctld)
+build/daemon-packages/%: | release-packages
+	$(say) 'Fetching $*, for the comparison with systemctl'
+	@tests/setup/fetch-repository $@ --no-install-recommends $*
+
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'
 	@tests/setup/fetch-program $@ /usr/sbin chrony $(or_leave_out)

@@ -13,6 +13,7 @@ MAX_NAME_LENGTH = 255
 _SUFFIX = ".service"
 _COMMON_PREFIX = "clusterware-"
 _MAX_QUOTED_LENGTH = 80
+_DEBIAN_NAMES = {"chronyd.service": "chrony.service", "sshd.service": "ssh.service"}
 
 
 def full_name(name: str) -> str:
@@ -31,6 +32,11 @@ def unique_names(names: Iterable[str]) -> list[str]:
     for name in names:
         first.setdefault(full_name(name), name)
     return list(first.values())
+
+
+def find_known_aliases(patterns: Iterable[str]) -> dict[str, str]:
+    """Map each pattern that is an alias on Debian to its primary name. systemd forgets an alias on `disable`."""
+    return {name: _DEBIAN_NAMES[name] for name in map(full_name, patterns) if name in _DEBIAN_NAMES}
 
 
 def is_pattern(name: str) -> bool:

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from agent.base.text.advice import Message, Text
+from agent.base.text.service_names import find_known_aliases
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.auto_file import AutoValues
 from agent.config.etcd_ports import check_port_changes
@@ -54,6 +55,7 @@ def primary_unit_names(config: Config) -> list[str]:
         return []
     command = ["systemctl", "--no-ask-password", "show", "--property=Id", "--value", "--", *names]
     units = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False).stdout.split()
+    units += find_known_aliases(names).values()
     return sorted({unit for unit in units if unit.endswith(".service")} - set(names))
 
 

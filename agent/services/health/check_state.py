@@ -37,6 +37,8 @@ class CheckState:
     """When the check failed, in monotonic seconds. None if it has not failed."""
     answered_at: float | None = None
     """When the service last answered, in monotonic seconds."""
+    was_idle: bool = False
+    """The service has ended, and waited behind its socket. That is no repair, so its failures count on."""
 
     @property
     def failed(self) -> bool:

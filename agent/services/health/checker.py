@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -43,11 +44,14 @@ class HealthChecker:
         jobs: JobMonitor,
         *,
         paused: Callable[[str], bool] = lambda _: False,
+        awaits_client: Callable[[Unit], bool] = lambda _: False,
+        was_stopped: Callable[[Unit], bool] = lambda _: False,
         on_failure: Callable[[], None] = lambda: None,
         on_result: Callable[[str], None] = lambda _: None,
     ) -> None:
         """`connect` makes one attempt. `paused` returns whether the restarts of a unit are paused.
 
+        `awaits_client` returns whether an attempt would start a unit through its socket.
         `on_failure` is called after each attempt while a check fails. `on_result` gets the unit after each attempt.
         """
         self._on_result = on_result
@@ -57,6 +61,8 @@ class HealthChecker:
         self._clock = clock
         self._jobs = jobs
         self._is_paused = paused
+        self._awaits_client = awaits_client
+        self._was_stopped = was_stopped
         self._states: dict[str, CheckState] = {}
         self.config_changed = asyncio.Event()
         """Set this after a reload of the configuration."""
@@ -120,6 +126,7 @@ class HealthChecker:
         """Run the configured checks until cancelled. `find` returns a unit by one of its full names."""
         running: Mapping[str, CheckConfig] = {}
         tasks: dict[str, asyncio.Task[object]] = {}
+        is_reload = False
         async with asyncio.TaskGroup() as group:
             while True:
                 checks = self._live.config.checks
@@ -130,36 +137,49 @@ class HealthChecker:
                         tasks.pop(name).cancel()
                         self._states.pop(name, None)
                     if name in checks:
-                        tasks[name] = group.create_task(run_forever(self._run_check, name, checks[name], find))
+                        is_new = is_reload and name not in running
+                        run_check = partial(self._run_check, name, checks[name], find, is_new=is_new)
+                        tasks[name] = group.create_task(run_forever(run_check))
                 running = checks
                 await self.config_changed.wait()
                 self.config_changed.clear()
+                is_reload = True
 
-    async def _run_check(self, name: str, check: CheckConfig, find: Callable[[str], Unit | None]) -> None:
+    async def _run_check(
+        self, name: str, check: CheckConfig, find: Callable[[str], Unit | None], *, is_new: bool
+    ) -> None:
+        """`is_new`: an operator has just added the check. That is a later wish than a stop of the service."""
         now = asyncio.get_running_loop().time
         due = now()
         errors = 0
         while True:
             is_due = now() >= due
-            before = find(full_name(name))
-            # Attempts continue during a pause, to show that a service is ready. Their failures do not count.
-            if before is not None and is_checked(before, paused=False):
-                counts = is_due and not self._is_paused(before.name)
-                if counts or self._is_awaited(name, before, check, is_due=is_due):
-                    attempt = partial(self._attempt, name, before, check, find, counts=counts)
-                    try:
-                        await self._jobs.run(JOB, attempt, name)
-                        errors = 0
-                    except AgentError:  # It says nothing about the service, which neither passes nor is restarted.
-                        errors += 1
-                        self._states.pop(name, None)
-                        self._on_result(before.name)
-                        await asyncio.sleep(retry_delay(check.interval, errors))
-                        due = now()
-                        continue
+            unit = find(full_name(name))
+            if unit is not None and unit.has_ended:
+                self._keep_state_if_idle(name, unit)
+            if unit is not None and self._needs_attempt(name, unit, check, is_due=is_due, is_new=is_new):
+                counts = is_due and not self._is_paused(unit.name)
+                try:
+                    await self._jobs.run(JOB, partial(self._attempt, name, unit, check, find, counts=counts), name)
+                    errors = 0
+                except AgentError:  # It says nothing about the service, which neither passes nor is restarted.
+                    errors += 1
+                    self._states.pop(name, None)
+                    self._on_result(unit.name)
+                    await asyncio.sleep(retry_delay(check.interval, errors))
+                    due = now()
+                    continue
+            is_new = False
             if is_due:
                 due = now() + check.interval
             await asyncio.sleep(min(READY_INTERVAL, due - now()))
+
+    def _needs_attempt(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool, is_new: bool) -> bool:
+        if self._awaits_client(unit):
+            may_wake = not self._is_paused(unit.name) and (is_new or not self._was_stopped(unit))
+            return is_due and may_wake
+        # Attempts continue during a pause, to show that a service is ready. Their failures do not count.
+        return is_checked(unit, paused=False) and (is_due or self._is_awaited(name, unit, check))
 
     async def _attempt(
         self, name: str, before: Unit, check: CheckConfig, find: Callable[[str], Unit | None], *, counts: bool
@@ -167,23 +187,41 @@ class HealthChecker:
         """Make one attempt. A failure is recorded only if it `counts`."""
         attempt = await self._connect(check)
         unit = find(full_name(name))
-        # Ignore the result if the service stopped or restarted during the attempt.
-        if unit is None or unit.since != before.since or not is_checked(unit, paused=False):
+        if unit is None:
+            return
+        # Ignore the result if the service stopped or restarted during the attempt, unless the attempt has woken it.
+        is_same_run = unit.since == before.since or before.has_ended
+        if not is_same_run or not (is_checked(unit, paused=False) or self._is_idle(unit)):
             return
         # A pause may have begun during the attempt.
-        if attempt.error is None or (counts and self._is_checked(unit)):
+        if attempt.error is None or (counts and not self._is_paused(unit.name)):
             self._record_result(name, unit, attempt, check)
 
-    def _is_awaited(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool) -> bool:
+    def _is_idle(self, unit: Unit) -> bool:
+        return self._awaits_client(unit) and not self._was_stopped(unit)
+
+    def _keep_state_if_idle(self, name: str, unit: Unit) -> None:
+        """Keep the results of a service that has ended, but only if the check goes on."""
+        if name not in self._states or unit.job_id:
+            return
+        if self._is_idle(unit):
+            self._states[name] = replace(self._states[name], was_idle=True)
+        else:
+            del self._states[name]
+            self._on_result(unit.name)
+
+    def _is_awaited(self, name: str, unit: Unit, check: CheckConfig) -> bool:
         """Return whether to make an extra attempt, which counts only if it succeeds."""
         state = self._state_since_start(name, unit)
         has_passed = state.has_answered and not state.failed
         if self._is_paused(unit.name):
-            return is_due or (not has_passed and self._clock.monotonic() < state.started_at + check.start_period)
+            return not has_passed and self._clock.monotonic() < state.started_at + check.start_period
         return not (has_passed or state.failed)
 
     def _state_since_start(self, name: str, unit: Unit) -> CheckState:
         state = self._states.get(name)
+        if state is not None and state.failures and (state.was_idle or self._is_idle(unit)):
+            return replace(state, since=unit.since)
         if state is None or state.since != unit.since:
             return initial_state(unit, self._clock.monotonic(), self._clock.now().timestamp())
         return state
@@ -194,7 +232,7 @@ class HealthChecker:
     def _record_result(self, name: str, unit: Unit, attempt: ProbeResult, check: CheckConfig) -> None:
         old = self._state_since_start(name, unit)
         new = add_result(old, attempt, self._clock.monotonic(), check)
-        self._states[name] = new
+        self._states[name] = replace(new, was_idle=self._is_idle(unit))
         if new.failed and not old.failed:
             code = "timeout" if attempt.has_timed_out else None
             log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures, code=code)

@@ -10,7 +10,7 @@ from agent.base.errors import TimedOut, Unavailable
 from agent.base.text.advice import Worded
 from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_reading
-from agent.services.state.unit_status import ONE_SHOT, is_enabled, join_short_names
+from agent.services.state.unit_status import ONE_SHOT, join_short_names
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit, UnitDetails
 
@@ -168,4 +168,4 @@ def _was_down_at(details: UnitDetails, moment: int) -> bool:
 
 
 def _is_down_and_enabled(unit: Unit) -> bool:
-    return unit.active_state == "inactive" and is_enabled(unit) and not unit.job_id and unit.type != ONE_SHOT
+    return unit.active_state == "inactive" and unit.is_enabled and not unit.job_id and unit.type != ONE_SHOT

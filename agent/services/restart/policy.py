@@ -2,7 +2,7 @@
 
 All of these conditions must hold. docs/reference/services.md lists them in the same order.
 
-1. The service is enabled and can run on: it is not a one-shot service, and not this agent.
+1. The service is enabled, or runs for a socket that listens. It is not a one-shot service, and not this agent.
 2. It failed by itself. No operator stopped it, or a unit that it would start too.
 3. Its RestartPreventExitStatus= does not name the way in which it ended.
 4. Its start stops no other service.
@@ -20,7 +20,7 @@ from enum import StrEnum
 
 from agent.base.text.advice import Text
 from agent.config import ServicesConfig
-from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, is_enabled, join_short_names
+from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0
@@ -96,7 +96,7 @@ def decide_restart(unit: Unit, context: RestartContext, settings: ServicesConfig
 
 def _no_restart_reason(unit: Unit, context: RestartContext, settings: ServicesConfig) -> Text:
     """Return why a condition other than 6 does not hold. Empty if all hold."""
-    if reason := _unsupervised_reason(unit):
+    if reason := _unsupervised_reason(unit, context.details):
         return reason
     if not context.cause and (reason := _not_failed_reason(unit)):
         return context.stop_reason or reason
@@ -120,13 +120,15 @@ def _no_restart_reason(unit: Unit, context: RestartContext, settings: ServicesCo
     return context.pause_reason
 
 
-def _unsupervised_reason(unit: Unit) -> str:
+def _unsupervised_reason(unit: Unit, details: UnitDetails) -> str:
     """Condition 1."""
     if unit.name == OWN_UNIT:
         return "it is this agent, which systemd restarts"
     if unit.load_state != "loaded":
         return f"its unit file is {unit.load_state}"
-    if not is_enabled(unit):
+    # A socket starts a server that has failed, but cannot replace one that hangs.
+    runs_for_socket = unit.is_active and any(name.endswith(".socket") for name in details.triggered_by)
+    if not unit.is_enabled and not runs_for_socket:
         return f"it is not enabled ({unit.file_state or 'no unit file'})"
     if unit.type == ONE_SHOT:
         return "it is a one-shot service"

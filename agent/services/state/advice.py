@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from agent.base.host.installation import DOCUMENTS
 from agent.base.text.advice import CTL, Command, Message, Text, command, ctl, operands
 from agent.base.text.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
@@ -152,22 +153,34 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
     if facts.permission is Permission.NOT_APPLIED:
         return advise_applying()
     advice = _advise_running(facts, agent_command(verb, unit.name))
-    if or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable"):
+    can_disable = unit.file_state == "enabled" or unit.is_init_script
+    if or_disable and can_disable and not _is_protected(unit.name, "disable"):
         return Message("{}; or `{}`", advice, agent_command("disable", unit.name))
     return advice
 
 
+def advise_on_lost_process(facts: ServiceFacts) -> Message:
+    """Advise how to restart a daemon whose end systemd has not noticed, and how to let it notice the next one."""
+    if not facts.unit.is_init_script:
+        return advise_start(facts)
+    guide = f"{DOCUMENTS}/how-to/services.md"
+    return Message('{}. For automatic restarts, see "Init scripts" in {}', advise_start(facts), guide)
+
+
 def advise_parts(parts: Sequence[Unit]) -> Message:
-    """Advise how to start failed services that no pattern matches, and how to have them supervised."""
+    """Advise how to start the failed parts of a group, and how to have the enabled ones restarted."""
     names = [part.name for part in parts]
     repair = systemctl("reset-failed", *names)
     if startable := [part.name for part in parts if part.is_startable and not part.refuses_start]:
         repair = repair.then(systemctl("start", *startable))
+    advice = Message("run `{}`, then `{}`", journal_command(names), repair)
+    restartable = [part.name for part in parts if part.is_enabled]
+    if not restartable:
+        return advice
     return Message(
-        "run `{}`, then `{}`. The agent restarts only what [services] patterns matches: add {} there, and run `{}`",
-        journal_command(names),
-        repair,
-        join_short_names(names),
+        "{}. The agent restarts only what [services] patterns matches: add {} there, and run `{}`",
+        advice,
+        join_short_names(restartable),
         _SETUP,
     )
 

@@ -11,7 +11,7 @@ from agent.services.state.advice import (
     next_command,
 )
 from agent.services.state.facts import ServiceFacts
-from agent.services.state.problems import Problem, find_problems
+from agent.services.state.problems import HEALTH_CHECK_FAILED, Problem, find_problems
 from agent.services.state.slow_stops import SLOW_STOP, advise_ending_wait, describe_stop_wait
 from agent.services.state.unit_status import (
     ONE_SHOT,
@@ -20,9 +20,9 @@ from agent.services.state.unit_status import (
     describe_unknown_state,
     find_essential_parts,
     has_lost_process,
-    is_enabled,
     is_starting,
     is_up,
+    runs_to_completion,
 )
 from agent.services.wire import ServiceState
 from agent.systemd.units import Unit
@@ -75,6 +75,8 @@ def assess(facts: ServiceFacts) -> Assessment:
         return Assessment(ServiceState.UNKNOWN, reason, (problem,), should_run)
     # The sort is stable, so problems of the same level keep their order of importance.
     problems = sorted(find_problems(facts, state, should_run=should_run), key=lambda problem: -problem.level.severity)
+    if state is ServiceState.IDLE and any(problem.cause == HEALTH_CHECK_FAILED for problem in problems):
+        state = ServiceState.UNHEALTHY
     if problems:
         reason = problems[0].detail
     if facts.stopping_for >= SLOW_STOP:  # The kill is no next command, so only the reason can show it.
@@ -83,10 +85,10 @@ def assess(facts: ServiceFacts) -> Assessment:
 
 
 def _should_run(unit: Unit, state: ServiceState) -> bool:
-    if not is_enabled(unit) or is_starting(unit) or state is ServiceState.IDLE:
+    if not unit.is_enabled or is_starting(unit) or state is ServiceState.IDLE:
         return False
     if unit.active_state == "inactive":  # That is no fault after a one-shot has run, or a condition has failed.
-        return unit.type != ONE_SHOT and unit.condition_met
+        return not runs_to_completion(unit) and unit.condition_met
     return True
 
 
@@ -154,8 +156,8 @@ def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
         return ServiceState.SKIPPED, "start condition not met"
     if waiting := [trigger.name for trigger in facts.triggers if trigger.active_state == "active"]:
         return ServiceState.IDLE, f"waiting for activation by {', '.join(waiting)}"
-    if unit.type == ONE_SHOT and unit.since and unit.active_state != "failed":
+    if runs_to_completion(unit) and unit.since and unit.active_state != "failed":
         return ServiceState.FINISHED, "one-shot completed"
-    if is_enabled(unit):
+    if unit.is_enabled:
         return ServiceState.STOPPED, "stopped"
     return ServiceState.STOPPED, "stopped; not enabled"

@@ -10,7 +10,7 @@ from agent.base.text.service_names import short_name
 from agent.services.state.advice import possible_actions
 from agent.services.state.assessment import assess
 from agent.services.state.facts import ServiceFacts
-from agent.services.state.unit_status import is_enabled, is_starting, status
+from agent.services.state.unit_status import is_starting, status
 from agent.services.wire import Service
 from agent.systemd.units import Unit
 
@@ -53,4 +53,4 @@ def _describe_enablement(unit: Unit) -> str:
     if not unit.is_init_script:
         return unit.file_state
     # The unit file of an init script is `generated`, whether or not it starts at boot.
-    return "enabled" if is_enabled(unit) else "disabled"
+    return "enabled" if unit.is_enabled else "disabled"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agent.base.text.service_names import short_name
-from agent.systemd.units import ENABLED_STATES, KNOWN_FREEZER_STATES, KNOWN_STATES, Unit
+from agent.systemd.units import KNOWN_FREEZER_STATES, KNOWN_STATES, Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
 """The unit of this agent."""
@@ -27,8 +27,8 @@ def is_up(unit: Unit) -> bool:
 
 
 def status(unit: Unit) -> str:
-    """`up` or `down`."""
-    return "up" if is_up(unit) else "down"
+    """`up` or `down`. A dead daemon is down, even if systemd calls its unit active."""
+    return "up" if is_up(unit) and not has_lost_process(unit) else "down"
 
 
 def is_starting(unit: Unit) -> bool:
@@ -51,9 +51,9 @@ def has_failed_result(unit: Unit) -> bool:
     return unit.result not in ("success", "exec-condition")
 
 
-def is_enabled(unit: Unit) -> bool:
-    """Return whether a unit starts at boot."""
-    return unit.file_state in ENABLED_STATES or unit.is_wanted
+def runs_to_completion(unit: Unit) -> bool:
+    """Return whether a unit may be inactive after its work. A one-shot that stays active, as postfix does, may not."""
+    return unit.type == ONE_SHOT and not (unit.remains_after_exit and unit.was_active)
 
 
 def has_lost_process(unit: Unit) -> bool:
@@ -64,7 +64,7 @@ def has_lost_process(unit: Unit) -> bool:
 
 def has_failed_part(unit: Unit) -> bool:
     """Return whether a unit without a daemon of its own is in use, and a service that it groups has failed."""
-    return bool(unit.failed_parts) and unit.is_group and (unit.is_active or is_enabled(unit))
+    return bool(unit.failed_parts) and unit.is_group and (unit.is_active or unit.is_enabled)
 
 
 def find_essential_parts(unit: Unit) -> tuple[Unit, ...]:

@@ -76,6 +76,23 @@ class StateTracker:
                 problems[trigger.name] = problem
         return problems
 
+    def update_triggers(self, triggers: Sequence[Trigger]) -> None:
+        """Replace the triggers. Whoever starts a socket takes back an earlier stop of its service."""
+        listened = {trigger.name for trigger in self.triggers if trigger.is_listening}
+        for trigger in triggers:
+            if trigger.is_listening and trigger.name not in listened:
+                for name in trigger.starts:
+                    self._saved.state.stops.pop(name, None)
+        self.triggers = triggers
+        self.refresh()
+
+    def awaits_client(self, unit: Unit) -> bool:
+        """Return whether a service is down, and its socket would start it. The policy restarts an enabled one."""
+        is_down = unit.active_state == "inactive" or (unit.has_ended and not unit.is_enabled)
+        if not is_down or unit.job_id or not unit.is_startable or not unit.condition_met:
+            return False
+        return any(trigger.is_listening and unit.name in trigger.starts for trigger in self.triggers)
+
     def forget(self, name: str) -> None:
         """Forget a unit that no longer exists."""
         self.crash_loops.forget(name)
@@ -103,7 +120,7 @@ class StateTracker:
             no_restart_reason=no_restart_reason,
             stop_reason=restarter.propagated_stops.reason(unit),
             has_failed_binding=restarter.propagated_stops.is_outage(unit),
-            was_stopped=self._was_stopped(unit),
+            was_stopped=self.was_stopped(unit),
             stopped_by=self.stopped_by.get(unit.name, ""),
             stopping_for=self.time_in_state(unit, "deactivating"),
             will_restart=restarter.next_restart(unit.name) is not None,
@@ -117,7 +134,8 @@ class StateTracker:
             silence=self._table.silence,
         )
 
-    def _was_stopped(self, unit: Unit) -> bool:
+    def was_stopped(self, unit: Unit) -> bool:
+        """Return whether a stop job has ended a unit, or has followed its end."""
         if not unit.has_ended or unit.name in self._saved.state.waiting:
             return False
         return unit.stop_requested or self._saved.was_stopped(unit)

@@ -26,14 +26,6 @@ interval = 1s
 failures = 1
 start_period = 0
 """
-_SCRIPT = """#!/bin/sh
-### BEGIN INIT INFO
-# Provides: {name}
-# Default-Start: 2 3 4 5
-# Default-Stop: 0 1 6
-### END INIT INFO
-[ "$1" != start ] || {start}
-"""
 _SEND_HUP = "ExecReload=/bin/kill -HUP $MAINPID\n"
 LOOP = "Restart=always\nRestartSec=100ms\n"
 NO_LIMIT = "StartLimitIntervalSec=0"
@@ -164,30 +156,17 @@ def test_a_failed_socket_that_starts_instances_is_a_finding(units: UnitFiles) ->
     wait_for(lambda: units.finding("clusterware-tftp.socket") is None, "the finding to go")
 
 
-def test_an_init_script_whose_daemon_has_died_has_no_process(units: UnitFiles) -> None:
-    scripts = {"clusterware-old": "sleep infinity &", "clusterware-modules": "true"}
-    for name, start in scripts.items():
-        units.head.write(f"/etc/init.d/{name}", _SCRIPT.format(name=name, start=start), 0o755)
-        units.head.run("sh", "-ec", f"mkdir -p /etc/rc2.d; ln -s ../init.d/{name} /etc/rc2.d/S50{name}")
-        units.names.append(f"{name}.service")
+def test_an_init_script_without_a_daemon_is_up(units: UnitFiles) -> None:
+    name = "clusterware-modules"
+    script = units.head.write(f"/etc/init.d/{name}", "#!/bin/sh\n", 0o755)
+    units.names.append(f"{name}.service")
     try:
         units.head.systemctl("daemon-reload")
-        units.head.systemctl("start", *scripts)
-        assert wait_state(units, "clusterware-old", "ready")["enabled"] == "enabled"
-
-        units.head.systemctl("kill", "--signal=KILL", "clusterware-old")
-        wait_state(units, "clusterware-old", "no-process", "failed")
+        units.head.systemctl("start", name)
         units.restart_agent()
-        row = wait_state(units, "clusterware-old", "no-process", "failed")
-
-        wait_state(units, "clusterware-modules", "ready")
-        assert row["command"] == "cw-headctl services restart clusterware-old"
-        start = ctl(units, "services", "start", "clusterware-old")
-        assert (start.returncode != 0, row["command"] in start.stdout) == (True, True)
-        follow(units, row)
-        wait_state(units, "clusterware-old", "ready")
+        assert wait_state(units, name, "ready")["status"] == "up"
     finally:
-        units.head.run("sh", "-c", "rm /etc/init.d/clusterware-* /etc/rc2.d/S50clusterware-*")
+        script.unlink()
 
 
 @pytest.mark.parametrize("damage", ["echo ExecStart=a/b >>", "rm", "ln -sf /dev/null"])

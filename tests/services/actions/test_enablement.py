@@ -1,39 +1,53 @@
-"""`enable` and `disable` of units whose links systemd cannot change."""
+"""`enable` and `disable` of units whose file has no links of its own."""
 
 from __future__ import annotations
+
+from dataclasses import dataclass
 
 import pytest
 
 from agent.services.actions.enablement import UnitFileActions
 from agent.services.wire import ServiceAction
-from agent.systemd.units import Unit
+from agent.systemd.units import Unit, UnitDetails
 
-NAME = "x.service"
+NAME = "web.service"
+GENERATED = Unit(NAME, file_state="generated")
+SCRIPT = Unit(NAME, file_state="generated", is_init_script=True)
 
 
-class CurrentManager:
-    """A manager that can change nothing."""
+@dataclass
+class UnchangingManager:
+    """A systemd on which no link changes."""
 
-    async def wait_until_current(self) -> None:
+    wanted_by: dict[str, str]
+
+    async def wait_until_current(self):
         pass
 
+    async def read_details(self, unit):
+        return UnitDetails(wanted_by=tuple(self.wanted_by.get(unit, "").split()))
 
-async def run(action: ServiceAction, unit: Unit) -> str:
-    status, _ = await UnitFileActions(CurrentManager(), lambda _: unit, None).run(action, NAME, 1.0)
-    return status
+    async def enable(self, unit, timeout):
+        return "generated"
+
+    disable = enable
 
 
 @pytest.mark.parametrize(
-    ("unit", "enable", "disable"),
+    ("unit", "wanted_by", "enable", "disable"),
     [
-        (Unit(NAME, file_state="generated", is_wanted=True), "done", "unsupported"),
-        (Unit(NAME, file_state="generated"), "unsupported", "done"),
-        (Unit(NAME, file_state="generated", is_init_script=True, is_wanted=True), "done", "unsupported"),
-        (Unit(NAME, file_state="generated", is_init_script=True), "unsupported", "done"),
-        (Unit(NAME, file_state="transient"), "unsupported", "done"),
-        (Unit(NAME, file_state="static"), "unsupported", "unsupported"),
+        (GENERATED, {NAME: "multi-user.target"}, "done", "unsupported"),
+        (GENERATED, {NAME: "pod.service", "pod.service": "multi-user.target"}, "done", "unsupported"),
+        (GENERATED, {NAME: "pod.service", "pod.service": NAME}, "unsupported", "done"),
+        (GENERATED, {}, "unsupported", "done"),
+        (SCRIPT, {NAME: "multi-user.target"}, "done", "failed"),
+        (SCRIPT, {}, "failed", "done"),
+        (Unit(NAME, file_state="transient"), {}, "unsupported", "done"),
+        (Unit(NAME, file_state="static"), {}, "unsupported", "unsupported"),
     ],
 )
-async def test_the_action_is_done_if_the_unit_is_already_as_it_wants(unit: Unit, enable: str, disable: str) -> None:
-    assert await run(ServiceAction.ENABLE, unit) == enable
-    assert await run(ServiceAction.DISABLE, unit) == disable
+async def test_the_action_is_done_only_if_the_unit_is_as_it_wants(unit, wanted_by, enable, disable):
+    actions = UnitFileActions(UnchangingManager(wanted_by), lambda _: unit, None)
+
+    assert (await actions.run(ServiceAction.ENABLE, NAME, 1.0))[0] == enable
+    assert (await actions.run(ServiceAction.DISABLE, NAME, 1.0))[0] == disable

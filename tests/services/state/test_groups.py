@@ -23,6 +23,7 @@ GROUP = "our-group.service"
 A = "a.service"
 B = "b.service"
 INNER = "inner.service"
+ENABLED = "our-enabled.service"
 EMPTY = Spec(Behaviour.ONE_SHOT)
 PART = Spec(part_of=GROUP)
 BOUND = Spec(binds_to=GROUP)
@@ -42,7 +43,7 @@ class Machine:
 
     async def start(self, specs: dict[str, Spec]) -> None:
         for name, spec in specs.items():
-            self.systemd.install(name, spec)
+            self.systemd.install(name, spec, "enabled" if name == ENABLED else "")
         self.systemd.reload()
         await self.catch_up()
         for name in specs:
@@ -89,7 +90,9 @@ CASES = {
     "only a client runs": ({A: PART, B: CLIENT}, BROKEN),
     "the other part has no daemon": ({A: PART, B: replace(EMPTY, part_of=GROUP)}, BROKEN),
     "the other part is supervised": ({A: PART, "our-b.service": PART}, DEGRADED),
-    "supervised": ({"our-a.service": PART}, WELL),
+    "supervised": ({ENABLED: PART}, WELL),
+    "in the patterns, but disabled": ({"our-a.service": PART}, BROKEN),
+    "in the patterns, but static": ({"our-a.service": replace(PART, install=False)}, BROKEN),
     "in a supervised group": (
         {A: Spec(part_of="our-b.service"), "our-b.service": replace(EMPTY, part_of=GROUP)},
         WELL,

@@ -111,6 +111,7 @@ class FakeUnit:
             "ExecReload": Variant("a(sasbttttuii)", []),
             "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
             "RefuseManualStop": Variant("b", False),  # noqa: FBT003
+            "RemainAfterExit": Variant("b", self.spec.behaviour is Behaviour.ONE_SHOT),
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),
             "ExecMainStartTimestampMonotonic": Variant("t", self.main_start),
             "ExecMainExitTimestampMonotonic": Variant("t", self.main_exit),
