@@ -14,7 +14,7 @@ import stat
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from agent.base.disks.mounts import find_missing_mount
+from agent.base.disks.mounts import find_data_disk, find_missing_mount
 from agent.base.host.names import AGENT_UNIT as AGENT_UNIT
 from agent.base.host.names import ETCD_COPY_UNIT
 from agent.base.host.names import ETCD_UNIT as ETCD_UNIT
@@ -39,6 +39,8 @@ _HEADER = "This follows the agent's configuration. Written by `cw-headctl config
 """As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
 _ALLOWED = "# polkit allows: "
 """Begins the line of the service's drop-in from which the agent learns what the rule allows."""
+_DATA_DISK = "# With the whole disk writable, umount releases it."
+"""Precedes a line that follows fstab and not the configuration. So a drop-in without it is not outdated."""
 _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 """The characters that a unit's name can have (systemd.unit(5))."""
 
@@ -81,8 +83,12 @@ def find_differences(
     normalize: Callable[[str], str] = str,
 ) -> dict[Path, str | None]:
     """Return the files that match neither form of `render`, as `compare_files` does. Blocks."""
+
+    def essence(text: str) -> str:
+        return normalize(re.sub(f"(?m)^{re.escape(_DATA_DISK)}\n.*\n", "", text))
+
     unresolved, resolved = (
-        compare_files(render(config, store_gid, primaries, boot_target, resolves_store=resolves), read, normalize)
+        compare_files(render(config, store_gid, primaries, boot_target, resolves_store=resolves), read, essence)
         for resolves in (False, True)
     )
     return {path: present for path, present in unresolved.items() if path in resolved}
@@ -304,6 +310,9 @@ def _render_service_drop_in(
         lines.append(f"# {config.boot_directory} leads to {boot_target}/")
     # With the dash, the agent starts even if the path is missing, and reports it.
     lines += [f"ReadWritePaths={quote_word(f'-{path}')}" for path in writable]
+    disks = map(find_data_disk, filter(None, [_resolve_links(store), boot_target]))
+    for disk in dict.fromkeys(filter(None, disks)):
+        lines += [_DATA_DISK, f"ReadWritePaths={quote_word(f'-{disk}')}"]
     if store_gid is not None:  # A name from Active Directory can have spaces and backslashes.
         lines.append(f"SupplementaryGroups={store_gid}")
     lines.append(f"LoadCredential=ssh_host_key:{escape_specifiers(config.auth.ssh_key)}")

@@ -64,3 +64,12 @@ def test_failed_scans_with_one_code_are_about_different_things() -> None:
     failures = ("the token expired 2 days ago", "the token expired 3 days ago", "the store is not readable")
     first, later, other = (check_scan(failure, "unavailable", ())[0].items for failure in failures)
     assert first == later != other
+
+
+def test_only_in_the_agents_first_hours_may_the_trash_be_some_days_overdue():
+    def find_cause(days_overdue, hours_up):
+        return check_trash(1, 1, (7 + days_overdue) * 86400, 7 * 86400, None, (), hours_up * 3600).cause
+
+    assert not find_cause(days_overdue=3, hours_up=1)
+    assert find_cause(days_overdue=3, hours_up=2) == "trash-overdue"
+    assert find_cause(days_overdue=31, hours_up=0) == "trash-overdue"

@@ -17,7 +17,7 @@ build/etcdctl-3.5: | packages
 	$(say) 'Fetching the etcdctl of Debian 13, which restores a database without its log'
 	@tests/setup/fetch-package $@ trixie etcd-client /usr/bin/etcdctl $(or_leave_out)
 
-build/nfs: | packages
+build/nfs: tests/setup/fetch-nfs | packages
 	$(say) 'Fetching the programs of NFS, for a store on it'
 	@tests/setup/fetch-nfs $@
 

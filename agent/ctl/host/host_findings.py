@@ -274,6 +274,9 @@ def missing_mount(mount: MissingMount) -> Finding:
     """Return the finding for a file system of the store or of the state that is not mounted."""
     fix = mount.command
     detail = "it is not mounted, so the agent cannot use its directory there"
+    if mount.is_noauto:
+        todo = Message("it has noauto in fstab, so check whether another head has that disk. On a standby, ignore this")
+        return failed("mount", str(mount.point), detail, todo, cause="not-mounted")
     todo = Message(
         "run `{}`. If that file system no longer exists, remove its line in /etc/fstab or its mount unit", fix
     )

@@ -68,7 +68,7 @@ class OwnDirectories:
             )
 
     def locate(self, store: StoreRoot) -> dict[str, Disk]:
-        """Return their paths in the store according to the mount table. Blocks, but not on a remote disk.
+        """Return their paths in the store according to the mount table. Blocks, but on no other remote disk.
 
         This finds what `identify` cannot: a directory below a hidden or private one, and a part that is mounted
         separately, such as the data of etcd.

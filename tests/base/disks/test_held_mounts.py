@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 
 from agent.base.disks.mounts import HeadChange, find_held_mount, find_missing_mount
 from tests.support.fakes.mount_table import HELD, NEW_DISK, SAME_DISK, STORE, change_mounts, mount
+from tests.support.machine.store_files import put
 
 NOTHING = ("/data", HeadChange.NOTHING)
 SAME = ("/data", HeadChange.SAME_DISK)
 OTHER = ("/data", HeadChange.OTHER_DISK)
-AUTOFS = mount(9, 1, "0:40", "/data", kind="autofs systemd-1")
+RECORDED = json.loads(Path(__file__).with_name("recorded_mounts.json").read_text())
+"""Tables of NFS and autofs on Linux 6.1. tests/files/disk/test_nfs.py records them."""
+RECORDED_STORE = Path("/mnt/data/store")
 BIND = mount(8, 1, "8:17", "/export", root="/store")
 
 
@@ -73,11 +77,7 @@ CASES = {
         SAME_DISK + mount(5, 4, "7:0", f"{STORE}/iso"),
         (f"{STORE}/iso", HeadChange.HIDDEN_SUBMOUNT),
     ),
-    "autofs has expired": (AUTOFS + hold(9), AUTOFS + hold(9), None),
-    "autofs is new": (HELD, AUTOFS + hold(9), SAME),
-    "autofs mounts a new disk": (AUTOFS + hold(9), AUTOFS + hold(4) + mount(4, 9, "8:33", "/data"), OTHER),
-    "same export": (*remount("nfs4 nas:/a", "nfs4 nas:/a"), SAME),
-    "another export": (*remount("nfs4 nas:/a", "nfs4 nas:/b"), OTHER),
+    "the same FUSE": (*remount("fuse.glusterfs nas:/a", "fuse.glusterfs nas:/a"), SAME),
     "another tmpfs": (*remount("tmpfs tmpfs", "tmpfs tmpfs"), OTHER),
 }
 
@@ -99,3 +99,41 @@ def test_all_paths_on_the_old_disk_are_refused(tmp_path: Path, path: str, *, is_
     (link := tmp_path / "link").symlink_to(path)
     missing = find_missing_mount(link, tmp_path)
     assert bool(missing and "another disk was mounted on /data" in str(missing.problem)) == is_refused
+
+
+def replay(system: Path, case: str) -> HeadChange | None:
+    for table in RECORDED[case].values():
+        put(system, "proc/self/mountinfo", "\n".join(table))
+        held = find_held_mount(RECORDED_STORE, system)
+    return held and held.change
+
+
+@pytest.mark.parametrize(
+    ("case", "expected"),
+    [
+        ("unmounted", HeadChange.NOTHING),
+        ("under another name", HeadChange.SAME_DISK),
+        ("autofs has expired", None),
+        ("autofs is new", HeadChange.SAME_DISK),
+        *((case, HeadChange.SAME_DISK) for case in RECORDED if case.endswith("same export")),
+        *((case, HeadChange.OTHER_DISK) for case in RECORDED if case.endswith("another export")),
+    ],
+)
+def test_only_another_export_stops_the_writes(tmp_path: Path, case: str, expected: HeadChange | None) -> None:
+    put(tmp_path, "etc/fstab", "nas:/a /mnt/data nfs\n")
+    assert replay(tmp_path, case) is expected
+    assert bool(find_missing_mount(RECORDED_STORE, tmp_path)) == (expected is HeadChange.OTHER_DISK)
+
+
+@pytest.mark.parametrize(("source", "is_missing"), [("nas:/a/store/", False), ("nas:/b", True), ("/dev/sdb", True)])
+def test_an_export_at_its_own_place_in_another_one_is_mounted(tmp_path: Path, source: str, *, is_missing: bool) -> None:
+    put(tmp_path, "etc/fstab", f"{source} {RECORDED_STORE} auto\n")
+    replay(tmp_path, "an export of its own")
+    assert bool(find_missing_mount(RECORDED_STORE, tmp_path)) == is_missing
+
+
+def test_an_automount_counts_as_mounted(tmp_path: Path) -> None:
+    put(tmp_path, "etc/fstab", "nas:/a /mnt/data nfs x-systemd.automount\n")
+    table = [line for line in RECORDED["autofs has expired"]["first"] if " - nfs4 " not in line]
+    put(tmp_path, "proc/self/mountinfo", "\n".join(table))
+    assert find_missing_mount(RECORDED_STORE, tmp_path) is None

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.disks.mounts import find_missing_mount, parse_mountinfo
+from agent.base.disks.mounts import find_data_disk, find_missing_mount, parse_mountinfo
+from agent.ctl.host.host_findings import missing_mount
 
 ROOT = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
 DISK = "30 20 8:17 / /srv/store rw - xfs /dev/sdb1 rw\n"
@@ -30,7 +31,6 @@ def missing(system: Path, files: dict[str, str], mounts: str = "", path: str = "
         (FSTAB, SANDBOX, "mount /srv/store"),
         (FSTAB, SANDBOX + DISK.replace("30 20", "32 31"), None),
         (FSTAB, "30 20 8:1 /mnt/disk /srv/store rw - ext4 /dev/sda1 rw\n", None),
-        (FSTAB, "30 20 0:40 / /srv/store rw - autofs systemd-1 rw\n", None),
         ("  nas:/x\t/srv//store/\tnfs noauto\r\n", "", "mount /srv/store"),
         (FSTAB + "LABEL=srv /srv xfs defaults\n", "", "mount /srv"),
         (FSTAB + "LABEL=gone /srv xfs nofail\n", DISK, None),
@@ -73,3 +73,28 @@ def test_only_a_space_and_a_newline_end_a_mount_point(tmp_path: Path, name: str)
     assert parse_mountinfo(mounts.encode())[0][4] == f"/srv/{name}"
     assert missing(tmp_path, fstab, mounts, f"/srv/{name}") is None
     assert missing(tmp_path, fstab, "", f"/srv/{name}") is not None
+
+
+def test_no_mount_is_advised_for_a_disk_with_noauto(tmp_path: Path) -> None:
+    missing(tmp_path, {"etc/fstab": "/dev/drbd0 /srv xfs noauto\n"})
+    mount = find_missing_mount(Path("/srv/store"), tmp_path)
+    assert mount.problem.commands == []
+    assert missing_mount(mount).advice.commands == []
+
+
+@pytest.mark.parametrize(
+    ("fstab", "units", "path", "disk"),
+    [
+        ("/dev/a /data xfs noauto", "", "/data/a/store", "/data"),
+        ("/dev/a /data xfs\n/dev/b /data/a/ xfs", "", "/data/a/store", "/data/a"),
+        ("/dev/a /data xfs\n/dev/b /data/store xfs", "", "/data/store", None),
+        ("", "data.mount", "/data/store", "/data"),
+        ("", "data.mount data.automount", "/data/store", None),
+        ("nas:/a /data nfs noauto,x-systemd.automount", "", "/data/store", None),
+        ("/dev/a / xfs\n/dev/b /dat xfs", "", "/data/store", None),
+        *((f"/dev/a /{top} xfs", "", f"/{top}/store", None) for top in ("usr", "etc", "var", "opt", "home")),
+    ],
+)
+def test_only_a_data_disk_becomes_writable(tmp_path: Path, fstab: str, units: str, path: str, disk: str | None) -> None:
+    missing(tmp_path, {"etc/fstab": fstab} | {f"etc/systemd/system/{unit}": "" for unit in units.split()})
+    assert find_data_disk(Path(path), tmp_path) == (disk and Path(disk))

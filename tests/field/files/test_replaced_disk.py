@@ -1,4 +1,4 @@
-"""An administrator unmounts or replaces a disk while the agent runs. The sandbox keeps the old one."""
+"""An administrator unmounts or replaces a disk while the agent runs. The sandbox may keep the old one."""
 
 from __future__ import annotations
 
@@ -35,8 +35,13 @@ def shell(head: Head, script: str) -> None:
     head.run("sh", "-ec", script)
 
 
-def start(head: Head, root: str = STORE, config: str = "") -> None:
+def start(head: Head, root: str = STORE, config: str = "", *, holds_disk: bool = True) -> None:
+    """The sandbox holds a disk that fstab did not have when the drop-in was written."""
+    fstab = head.path("/etc/fstab").read_text()
+    head.write("/etc/fstab", "" if holds_disk else fstab)
     head.start_agent(f"[files]\nroot = {root}\nmin_age = 1s\n{config}")
+    head.write("/etc/fstab", fstab)
+    head.run("cw-headctl", "config", "check")
     assert upload(head, "first") == ""
     assert list_held(head) == []
 
@@ -168,3 +173,37 @@ def test_a_replaced_state_directory_fails_and_the_advice_keeps_the_latest_record
     shell(site, f"{stop}; mount /dev/old /mnt; rm -r {DATA}/*; cp -a /mnt/. {DATA}; umount /mnt; {start_again}")
     assert_recovered(site)
     site.run("cw-headctl", "images", "show", "late")
+
+
+@pytest.mark.parametrize("root", [STORE, pytest.param("/srv/link", marks=pytest.mark.rare)])
+def test_umount_releases_a_disk_of_fstab_and_no_advice_mounts_it(site: Head, root: str) -> None:
+    shell(site, f"mkdir {STORE}; ln -s {STORE} /srv/link")
+    start(site, root, f"[boot]\ndirectory = {DATA}/boot\nurl = http://head/boot\n", holds_disk=False)
+    shell(site, COPY)
+    unmount(site)
+    site.run("mkfs.xfs", "-f", "-q", "/dev/old")
+
+    for _ in ("at the failover", "after a start as the standby"):
+        refusal = upload(site, "lost")
+        advice = site.run("sh", "-c", "cw-headctl doctor; cw-headctl config apply 2>&1", check=False).stdout
+        assert "not mounted" in refusal
+        assert f"mount {DATA}" not in refusal + advice
+        assert "Wrote" not in advice
+        assert list(site.path(DATA).iterdir()) == []
+        site.systemctl("restart", UNIT)
+
+    shell(site, f"mount {DATA}; cd {DATA}; cp -a store snapshot; mv store bad; mv snapshot store")
+    assert_recovered(site)
+    unmount(site)
+    site.run("mkfs.xfs", "-f", "-q", "/dev/new")
+
+
+@pytest.mark.rare
+def test_an_unmount_warns_if_the_store_is_a_subvolume(site: Head) -> None:
+    shell(site, f"umount {DATA}; mkfs.btrfs -fq /dev/old; mount /dev/old {DATA}; btrfs subvolume create {STORE}")
+    start(site)
+    unmount(site)
+    (finding,) = list_held(site)
+    assert finding["cause"] == "disk-unmounted"
+    shell(site, re.findall("`(.*?)`", finding["todo"])[0])
+    site.run("mkfs.xfs", "-f", "-q", "/dev/old")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -22,3 +23,10 @@ def test_files_are_uploaded_copied_listed_removed_restored_and_expire_on_nfs(tmp
         LD_LIBRARY_PATH={ROOT}/build/sqlite-3.34 PYTHON -B -m tests.files.disk.nfs_store
         """,
     )
+
+
+def test_menus_on_the_volume_of_the_store_keep_their_images(tmp_path: Path) -> None:
+    """With RECORD_MOUNTS=FILE, this records tables of mounts instead."""
+    make_disk(tmp_path / "disk", "ext4")
+    site = f"PYTHON -B -m tests.files.disk.nfs_site {os.environ.get('RECORD_MOUNTS', '')}"
+    run_in_own_kernel(tmp_path, tmp_path / "disk", f"tests/files/disk/nfs.sh {ROOT}/build/nfs; {site}")

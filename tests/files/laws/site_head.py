@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import re
 from posixpath import dirname, relpath
 
 from agent.peers.event_loop import EventLoop
@@ -78,6 +79,11 @@ class SiteHead:
         if filenames := [file["filename"] for file in answer["data"]]:
             self._run(self._head.data("POST", "/head/files/restore", {"filenames": filenames}))
         return self.list_unused(answer)
+
+    def list_remedies(self):
+        """Return the commands that the refusal of a cleanup prints."""
+        blockers = self.ask()[1]["meta"].get("blockers", ())
+        return {command for blocker in blockers for command in re.findall("run `(.*?)`", blocker["reason"])}
 
     def ask(self):
         """Return the status and the envelope of one search."""

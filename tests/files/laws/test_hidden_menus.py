@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+import subprocess
 from contextlib import contextmanager
 from posixpath import basename
 
@@ -10,6 +12,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from agent.config.system_files import AGENT_USER
 from tests.files.laws.site_head import site_head
 from tests.files.laws.sites import HEAD, MENU, Site, Word, paths, sites, words
 from tests.files.laws.test_laws import SITES, tries
@@ -112,5 +115,52 @@ def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path):
 
     with bound_by_modes(), site_head(tmp_path) as head:
         (head.menu.parents[3] / "proc").symlink_to("/proc")
+        head.add_ballast()
+        check()
+
+
+@pytest.mark.uid0
+@pytest.mark.programs("setfacl")
+def test_6_after_the_remedies_for_a_closed_root_a_cleanup_takes_the_same_files(tmp_path):
+    """Another user owns the root. The agent is root without the right to ignore modes, which a shell gets back."""
+
+    @tries(10)
+    @given(
+        site_and_file=sites_with_menu(),
+        directories=st.lists(st.sampled_from(["pxelinux", "EFI", "our site", "x86"]), max_size=3),
+        name=st.sampled_from(["pxelinux.cfg/0A", "grub.cfg-01-aa", "boot.ipxe", "included", "linked"]),
+    )
+    @example(site_and_file=(PLAIN, ""), directories=["our site", "x86"], name="boot.ipxe")
+    @example(site_and_file=(PLAIN, ""), directories=["menus", "x86"], name="included")
+    @example(site_and_file=(PLAIN, ""), directories=["menus", "x86"], name="linked")
+    def check(site_and_file, directories, name):
+        site, _ = site_and_file
+        expected = head.first_search(site)
+        head.reset()
+        head.show(site)
+        menu = root.joinpath(*(part.replace(" ", "-") if name == "included" else part for part in directories), name)
+        os.renames(head.menu, menu)
+        put(root, "pxelinux.cfg/default", f"INCLUDE {menu.relative_to(root)}\n" if name == "included" else "PROMPT 0\n")
+        if name == "linked":
+            (root / "pxelinux.cfg/0B").symlink_to(menu)
+        key = put(root, "x86/munge.key", "secret\n")
+        shell("chown -R 4242:4242 .; chmod -R go= .")
+        try:
+            for _ in range(5):
+                assert head.clean_up() <= expected
+                for remedy in head.list_remedies():
+                    shell(remedy.replace(AGENT_USER, "root"))
+            assert not head.list_remedies()
+            assert head.clean_up() == expected
+            shell(f'test "$(stat -c %a {key})" = 600')
+        finally:
+            shell("chown -R 0 .")
+            shutil.rmtree(root)
+
+    def shell(script):
+        subprocess.run(["bash", "-ec", f'cd "$0"; {script}', root], check=True)
+
+    with bound_by_modes(), site_head(tmp_path) as head:
+        root = head.menu.parents[1]
         head.add_ballast()
         check()

@@ -32,6 +32,7 @@ fstab() { text $TOP/etc/fstab "/dev/sdz $1 xfs ${2:-defaults} 0 0"; ln -sfT /pro
 store_as_root() { cd ..; rm -r tftp; ln -s $STORE tftp; cd $STORE; }
 """
 NAMES = ("pxelinux.cfg", "grub", "GRUB2", "boot", "EFI", "uefi", "ipxe", "xcat", "xnba", "petitboot")
+NAMES += ("pxelinux", "redhat", "d-i", "ltsp")
 STOPS = {
     "chmod 0 pxelinux.cfg/default": "pxelinux.cfg/default",
     "private grub/grub.cfg-01-aa": "grub/grub.cfg-01-aa",
@@ -61,6 +62,7 @@ STOPS = {
     "closed $STORE/menus; ln -s $STORE/menus grub": "menus",
     "closed xcat/xnba/nodes": "xnba/nodes",
     "private menus/gpu; menu 'INCLUDE menus/gpu'": "menus/gpu",
+    "closed menus; menu 'INCLUDE menus/default'": "tftp/menus",
     "private ks/n1; menu 'APPEND ks=tftp://head/ks/n1'": "ks/n1",
     "text grub/stray; fstab $PWD/grub": "tftp/grub",
     "ln -s $TOP/nas/gpu pxelinux.cfg/0A; fstab $TOP/nas": "nas/gpu",

@@ -20,7 +20,7 @@ from agent.files.references.match.store_index import parent_of
 MAX_NAMESAKES = 20
 """If a bare name, such as `__init__.py`, matches more files of software than this, none of them is read in full."""
 SHELL_SCRIPTS = (".sh", ".bash")
-_BOOT_FILE_ENDINGS = (".ks", ".pxe", ".ipxe", ".cfg", ".seed", ".preseed", ".ign", ".menu", "kickstart")
+BOOT_FILE_ENDINGS = (".ks", ".pxe", ".ipxe", ".cfg", ".seed", ".preseed", ".ign", ".menu", "kickstart")
 
 
 class Selection(NamedTuple):
@@ -36,7 +36,7 @@ def is_boot_file(path: str) -> bool:
     >>> [is_boot_file(path) for path in ("node.ks", "pxelinux.cfg/default", "n1/user-data", "post.sh")]
     [True, True, True, False]
     """
-    if path.endswith(_BOOT_FILE_ENDINGS):
+    if path.endswith(BOOT_FILE_ENDINGS):
         return True
     if "-data" not in path and "pxelinux.cfg/" not in path:  # Nearly all files of a large store end here.
         return False

@@ -13,6 +13,7 @@ from agent.config.mode import Mode
 from agent.config.scan_places import find_place_problem
 from agent.config.sections import TFTP_ROOTS, FilesConfig
 from agent.files.references.roots.host_files import HostFiles
+from agent.files.references.roots.host_paths import StoreLocator
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.unused.file_service import RemovalResult
 from agent.files.wire import UnreadText
@@ -265,3 +266,19 @@ async def test_an_agent_in_the_sandbox_says_that_it_hides_a_path(tmp_path):
     reader = HostTexts(HostFiles(DISKS, tmp_path / "etc", tmp_path / "store"), live)
     (blocker,) = await reader.list_blockers((await reader.read()).unread_menus)
     assert "sandbox" in blocker.problem
+
+
+def test_where_each_mount_has_the_same_root_the_inode_tells_which_is_the_store(tmp_path):
+    store = put(tmp_path, "store/a.img").parent
+    tftp = put(tmp_path, "tftp/a.cfg").parent
+    (again := tmp_path / "again").symlink_to(store)
+    table = "".join(f"2 1 0:50 / {point} rw - fuse.nas nas rw\n" for point in (store, tftp, again))
+    locator = StoreLocator([str(store)], table.encode())
+    assert locator.locate(f"{tftp}/a.cfg") is None
+    assert locator.locate(f"{again}/a.img") == "a.img"
+
+
+async def test_joined_variables_keep_their_tree_in_a_line_that_is_masked(head):
+    line = "kernel k inst.repo=${base}${os} inst.ks=http://head/ks%3Ftoken%3Dabc"
+    put(head.tftp, "boot.ipxe", f"set base http://head/\nset os el9\n{line}\n")
+    assert "el9/vmlinuz" in await list_kept(head)

@@ -1,0 +1,61 @@
+"""The remedy for a closed directory, run by root: it opens the menus and the way to them, and nothing else."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.config.system_files import AGENT_USER
+from agent.files.references.match.menus import MENU_REGEX, is_menu
+from agent.files.references.roots.menu_grants import grant_menus_below
+from tests.support.machine.disk_faults import covered
+from tests.support.machine.store_files import put
+
+MENUS = ("pxelinux/pxelinux.cfg/default", "redhat/EFI/BOOT/GRUB.CFG", "it's {} $(a)/caf\udce9/new\nline.ipxe")
+OTHERS = (
+    *("munge.key", "redhat/munge.key", "keys/id_rsa", ".git/a.cfg", "overlay/etc/sssd/sssd.conf"),
+    *("node/etc/shadow", "node/usr/a.conf", "node/bin/sh", "node/boot/grub.cfg"),
+)
+NAMES = ("a", "a.cfg", "A.KS", "a.conf", "a.cfg.old", "grub.cfg-01", "grub", "system", "pxelinux.cfg", "user-data")
+
+
+def grant(top):
+    """Return the paths that have got an ACL."""
+    subprocess.run(["bash", "-ec", str(grant_menus_below(top)).replace(AGENT_USER, "4242")], check=True)
+    paths = (path for path in top.parent.rglob("*") if not path.is_symlink())
+    return {path for path in paths if "system.posix_acl_access" in os.listxattr(path)}
+
+
+@pytest.mark.programs("setfacl")
+def test_keys_chroots_binaries_and_the_targets_of_links_stay_closed(tmp_path):
+    top = tmp_path / "tftp {} é"
+    for name in (*MENUS, *OTHERS, "../outside/a.cfg"):
+        put(top, name, "text\n")
+    put(top, "pxelinux/pxelinux.cfg/initrd")
+    (top / "links").mkdir()
+    (top / "links/grub").symlink_to(tmp_path / "outside")
+    (top / "links/a.cfg").symlink_to(top / "munge.key")
+
+    goals = [top / name for name in (*MENUS, "links")]
+    assert grant(top) == {path for goal in goals for path in (goal, *goal.parents) if top in path.parents}
+
+
+@pytest.mark.root
+@pytest.mark.programs("setfacl")
+def test_even_a_bind_mount_is_not_crossed(tmp_path):
+    put(tmp_path, "outside/a.cfg", "text\n")
+    point = tmp_path / "tftp/site/boot"
+    point.mkdir(parents=True)
+    with covered(point, "--bind", str(tmp_path / "outside")):
+        assert grant(tmp_path / "tftp") == {point.parent}
+
+
+@given(st.lists(st.sampled_from(NAMES), min_size=1, max_size=4))
+def test_find_has_the_agents_idea_of_a_menu(names):
+    path = "/".join(("/srv/tftp", *names))
+    assert bool(re.fullmatch(MENU_REGEX, path, re.IGNORECASE)) == is_menu(path)
