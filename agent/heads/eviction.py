@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, ctl
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus
@@ -32,6 +34,16 @@ def check_quorum(staleness: float | None) -> None:
             ),
             code="no-quorum",
         )
+
+
+def may_be_booting(status: HeadStatus, now: datetime, evict_after: float) -> bool:
+    """Return whether a head has been down for less than `evict_after`, and nobody knows how it went.
+
+    After a shutdown of all heads, the first to boot have forgotten that the others announced their stops.
+    """
+    if status.state is not HeadState.DOWN or status.last_seen or not status.since:
+        return False
+    return max(0.0, (now - datetime.fromisoformat(status.since)).total_seconds()) < evict_after
 
 
 def reason_to_keep(uid: str, view: ClusterView, *, evict_after: float, suspect: float) -> str | None:

@@ -17,7 +17,7 @@ from agent.base.errors import NotFound, Unavailable
 from agent.base.text import advice
 from agent.base.text.advice import Message
 from agent.config import LiveConfig
-from agent.peers.http import STREAM_BUFFER, client_session, open_stream, send_request
+from agent.peers.http import STREAM_BUFFER, client_session, keep_alive, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.client_contexts import cluster_context
@@ -75,7 +75,10 @@ class HttpPeerClient(PeerClient):
     ) -> PeerResponse:
         """Send a request to another head. Raises Unavailable (`unreachable`) or NotFound."""
         target = self.target(uid)
-        async with client_session(target.context, self.ack_timeout, uid) as client:
+        async with (
+            keep_alive() as on_socket,
+            client_session(target.context, self.ack_timeout, uid, on_socket) as client,
+        ):
             response = await send_request(
                 client,
                 Message.of(advice.head(uid, "head ")),

@@ -6,7 +6,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import aiohttp
@@ -26,6 +26,10 @@ CONNECT_TIMEOUT = 3.0
 """Seconds for TCP and TLS."""
 STREAM_TIMEOUT = 45.0
 """Seconds without data after which a stream is broken. Agents send data every 15 seconds."""
+KEEPALIVE_INTERVAL = 4
+"""Seconds between TCP's probes while an answer is awaited. Longer than CONNECT_TIMEOUT."""
+KEEPALIVE_TIMEOUT = 120
+"""Seconds for which those probes may go unanswered."""
 STREAM_BUFFER = 64 * 1024
 """Bytes, for a stream of events."""
 HAPPY_EYEBALLS_DELAY = 0.1
@@ -66,7 +70,7 @@ def client_session(
         return await send(request)
 
     return aiohttp.ClientSession(
-        middlewares=(name_server, *middlewares),
+        middlewares=(name_server, _send_changes_once, *middlewares),
         connector=aiohttp.TCPConnector(
             ssl=context, limit=0, socket_factory=make_socket, happy_eyeballs_delay=HAPPY_EYEBALLS_DELAY
         ),
@@ -75,6 +79,38 @@ def client_session(
         json_serialize=lambda body: msgspec.json.encode(body).decode(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT),
     )
+
+
+async def _send_changes_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """aiohttp repeats a DELETE or PUT after these errors, and has no public switch. The first may have had effect."""
+    try:
+        return await send(request)
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as err:
+        if request.method not in ("DELETE", "PUT") or isinstance(err, aiohttp.ClientConnectorError):
+            raise
+        raise aiohttp.ClientConnectionResetError(str(err)) from err
+
+
+@asynccontextmanager
+async def keep_alive() -> AsyncIterator[Callable[[socket.socket], None]]:
+    """Yield an `on_socket` with which a request fails when the other head has rebooted. Nothing else would tell.
+
+    The probes begin when the request is sent: under its short `ack_timeout`, a single lost one would end the wait.
+    """
+    timers: list[asyncio.TimerHandle] = []
+
+    def start_probes(sock: socket.socket) -> None:
+        with suppress(OSError):  # Its attempt to connect has failed.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, KEEPALIVE_TIMEOUT * 1000)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_INTERVAL)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+    try:
+        yield lambda sock: timers.append(asyncio.get_running_loop().call_later(KEEPALIVE_INTERVAL, start_probes, sock))
+    finally:
+        for timer in timers:
+            timer.cancel()
 
 
 async def send_request(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -103,6 +104,23 @@ async def cluster(**parts: Any) -> HeadRecords:
         await records.service.register(body(uid))
     records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: HeadStatus(HeadState.UP)})
     return records
+
+
+@pytest.mark.parametrize(
+    ("version", "last_seen", "down_for", "is_kept"),
+    [("0.12.0", None, 599, True), ("0.12.0", None, 601, False), ("0.12.0", "then", 9, False), (None, None, 9, False)],
+    ids=["may be booting", "too late", "crashed", "never had an agent"],
+)
+async def test_a_head_that_nobody_has_heard_has_time_to_boot(version, last_seen, down_for, is_kept) -> None:
+    records = await cluster()
+    record = await records.store.get(Kind.HEAD, PEER)
+    await records.store.commit(Put(Kind.HEAD, PEER, {**record.body, "version": version}))
+    await records.membership.load()
+    since = (records.clock.now() - timedelta(seconds=down_for)).isoformat()
+    records.see(QuorumState.MAJORITY, {PEER: HeadStatus(HeadState.DOWN, last_seen, since)})
+    assert [row.uid for row in records.service.list_down()] == [PEER]
+    done = await records.service.remove_down()
+    assert (len(done.kept), len(done.removed)) == (is_kept, not is_kept)
 
 
 async def test_the_result_says_why_a_stopped_head_is_kept() -> None:

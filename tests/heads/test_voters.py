@@ -309,3 +309,12 @@ def test_one_voter_removes_members_while_the_agent_of_the_leader_is_down(down, d
     acting = [uid for uid in up if next_deputy_change(uid, _heads(A, B, C, d=True), members, up, set(down))]
     assert acting == list(deputies)
     assert not any(next_deputy_change(uid, _heads(A, B, C, D), members[:3], up, set(down)) for uid in up)
+
+
+def test_a_full_database_loses_its_learner_and_gets_no_new_one():
+    heads = _heads(A, B, C, D)
+    members = [*_voters(A, B, C), _learner(D)]
+    removal = EtcdMemberChange(MemberAction.REMOVE, D, ord(D))
+    assert next_member_change(heads, members, heads, (), connected=True, is_full=True) == removal
+    assert next_deputy_change(B, heads, members, (B, C, D), (A,), is_full=True) == removal
+    assert next_member_change(heads, members[:3], heads, (), connected=True, is_full=True) is None

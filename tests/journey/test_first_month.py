@@ -198,6 +198,24 @@ class Month:
         she.types("ca rotate")
         assert she.types("ca show") != former
         assert she.types("cw-headctl ca").count("BEGIN CERTIFICATE") >= 3
+        she.looks_at_the_heads()
+        self.shut_down_and_start()
+
+    def shut_down_and_start(self) -> None:
+        she = self.she
+        one, two, three = self.all
+        she.expects("^(?!.*exception)", because="the journal has warnings until all are back")
+        she.types("database backup")
+        for head in self.all:
+            she.types("systemctl poweroff", head)
+            wait_for(lambda head=head: not head.is_on, "the head to shut down", SECONDS)
+            head.crash()
+        for head in (one, two):
+            head.power_on()
+        wait_for(lambda: one.api("DELETE", "/heads/down").body.get("kept"), "the last head to be spared", SECONDS, 1)
+        three.power_on()
+        self.settle(one, two, three)
+        she.types("cw-headctl status")
 
     def images(self, page: Page) -> None:
         she = self.she

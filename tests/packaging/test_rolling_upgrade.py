@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import jwt
@@ -13,7 +14,7 @@ import pytest
 from agent import __version__
 from tests.support.booted.installing import NAME, answering, dpkg, platform
 from tests.support.heads import Head, Heads, Host
-from tests.support.heads.cluster import PORT, Cluster, everywhere
+from tests.support.heads.cluster import PORT, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.watching import watching
 from tests.support.heads.writing import Written, missing, writing
@@ -33,7 +34,13 @@ evict_after = 2s
 @pytest.fixture(scope="module")
 def cluster(bare: Heads, earlier: Path) -> Iterator[Cluster]:
     """Three heads with the package of an earlier release."""
-    heads = bare.boot_all("mixed1", "mixed2", "mixed3")
+    with cluster_of(bare, earlier, "mixed1", "mixed2", "mixed3") as made:
+        yield made
+
+
+@contextmanager
+def cluster_of(bare: Heads, earlier: Path, *names: str) -> Iterator[Cluster]:
+    heads = bare.boot_all(*names)
     made = Cluster(bare, heads[:1])
     for head in heads:
         platform(head, CONFIG)
@@ -81,6 +88,7 @@ def upgrade_during_writes(cluster: Cluster, head: Head, package: Path) -> list[W
         wait_for_more_writes(written)
         install(head, package)
         everywhere([head], lambda one: answering(one) == __version__, "the new version")
+        wait_for(lambda: "snapshot-count" in head.path(f"{STATE}/etcd.yaml").read_text(), "etcd's restart", 90)
         cluster.settled()
         wait_for_more_writes(written)
     return written
@@ -132,3 +140,13 @@ def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, curr
     assert f"{NAME}: this head is still a member of its cluster" in warned
     assert f"cw-headctl heads evict {last.uid}" in warned
     assert last.show(UNIT, "LoadState") == "not-found"
+
+
+@pytest.mark.parametrize("size", [2, pytest.param(4, marks=pytest.mark.rare)])
+def test_no_write_is_refused_while_the_members_take_new_settings(bare, previous, current, size) -> None:
+    with cluster_of(bare, previous, *(f"size{size}{number}" for number in range(size))) as made:
+        with watching(made.heads, every=0.3) as seen:
+            written = [done for head in made.heads for done in upgrade_during_writes(made, head, current)]
+        assert seen.said(("down",), 0.0) == []
+        assert [refusal for done in written for refusal in done.refusals] == []
+        everywhere(made.heads, lambda reader: not missing(reader, written), "all acknowledged writes")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
@@ -15,6 +16,7 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
 from agent.config import Config, LiveConfig
+from agent.peers import http
 from agent.peers.client import HttpPeerClient
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
 from agent.tls.cluster_members import Head
@@ -22,6 +24,8 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
 from tests.support.keys.pki import Holder, around_now, authority, certificate
+from tests.support.machine.private_network import private_network
+from tests.support.waiting import wait_for
 from tests.support.web.fake_server import FakeServer, fake_server, http_answer
 
 
@@ -282,3 +286,35 @@ async def test_the_stream_of_a_removed_head_is_not_read_any_further(asking: Aski
             asking.change(PEER, None)
             with pytest.raises(Unavailable, match="credentials"):
                 await anext(chunks)
+
+
+@contextlib.asynccontextmanager
+async def interrupted(asking: Asking, method: str) -> AsyncIterator[socket.socket]:
+    """Yield the server's socket with an unanswered request, and close it then. The request must fail, unrepeated."""
+    ca = authority()
+    async with peer(asking, certificate(ca, PEER), ca) as there:
+        there.answer = b""
+        request = asyncio.create_task(asking.peers.request(PEER, method, "/x", timeout=30))
+        await wait_for(lambda: there.received)
+        there.answer = http_answer()
+        yield there.writers[0].get_extra_info("socket")
+        there.writers[0].transport.abort()
+        with pytest.raises(Unavailable, match="interrupted"):
+            await request
+        assert there.connections == 1
+
+
+@pytest.mark.parametrize("method", ["DELETE", "PUT", "POST"])
+async def test_a_change_is_not_sent_again_after_a_disconnect(asking: Asking, method: str) -> None:
+    async with interrupted(asking, method):
+        pass
+
+
+@pytest.mark.release
+async def test_a_request_ends_if_the_other_kernel_has_forgotten_it(asking: Asking, monkeypatch) -> None:
+    monkeypatch.setattr(http, "KEEPALIVE_INTERVAL", 1)
+    tcp_repair = 19  # Such a socket is closed without a packet, as at a power failure.
+    with private_network([]):
+        async with interrupted(asking, "DELETE") as sock:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # A retransmission would tell, too.
+            sock.setsockopt(socket.IPPROTO_TCP, tcp_repair, 1)

@@ -118,6 +118,14 @@ async def test_each_renewal_increases_the_token(heads: Heads) -> None:
     assert (record.body["beat"], record.revision, record.body["holder"]) == (3, tokens[-1], A)
 
 
+async def test_a_restore_is_no_takeover(heads: Heads) -> None:
+    lock = await heads.start(A).acquire("clean")
+    record = await heads.store.get(Kind.LOCK, MAINTENANCE_LOCK)
+    await heads.store.commit(Put(Kind.LOCK, MAINTENANCE_LOCK, record.body))
+    with pytest.raises(Conflict, match="the database was restored"):
+        await lock.renew()
+
+
 async def test_the_lock_of_a_head_that_is_down_is_taken_over(heads: Heads) -> None:
     old = await heads.start(A).acquire("clean")
     heads.gone.add(A)

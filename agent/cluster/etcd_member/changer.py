@@ -27,10 +27,11 @@ from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.etcd.progress import STATUS_TIMEOUT, MemberState, ProgressTracker
+from agent.records.etcd.store import EtcdStore
 from agent.records.etcd.tls import proxy_url
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
-from agent.records.record_store import Delete, RecordStore
+from agent.records.record_store import Delete
 from agent.tls.client_errors import describe_error
 from agent.tls.cluster_members import Head
 
@@ -58,7 +59,7 @@ class MemberChanger:
         client_url: Callable[[], str | None],
         signatures: CrossSignatures,
         registry: HeadRegistry,
-        store: RecordStore,
+        store: EtcdStore,
         clock: Clock,
     ) -> None:
         self.listed: Sequence[ListedMember] = ()
@@ -156,9 +157,11 @@ class MemberChanger:
             # The agent of an evicted head may be stopped or hostile. So any other agent removes such a leader.
             leader = next((one for one in listed if one.id == status.leader), None)
             if leader is None or leader.name in self._registry.members.heads:
-                return next_deputy_change(self._self_uid, heads, members, up, down)
+                return next_deputy_change(self._self_uid, heads, members, up, down, is_full=self._store.is_full)
             return EtcdMemberChange(MemberAction.REMOVE, leader.name, leader.id)
-        decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
+        decide = partial(
+            next_member_change, heads, members, up, down, stalled=self._stalled, is_full=self._store.is_full
+        )
         change = decide(connected=True)
         promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
         awaited = next((one for one in members if one.id == promoted or not one.started), None)

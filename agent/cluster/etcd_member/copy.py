@@ -127,10 +127,14 @@ class MemberCopy:
     def _copy(self, data: Path, patterns: list[str]) -> None:
         """Copy in this order. A log may be ahead of its database, but not behind."""
         (data / DATABASE_FILE).stat()  # Without it, etcd would start empty.
-        for source in (path for pattern in patterns for path in data.glob(pattern)):
+        for source in (path for pattern in patterns for path in sorted(data.glob(pattern), reverse=True)):
             target = self._scratch / _DATA / source.relative_to(data)
             target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(source, target)
+            try:
+                shutil.copyfile(source, target)
+            except FileNotFoundError:
+                if source.suffix not in (".snap", ".wal"):  # A running member purges the oldest of those.
+                    raise
 
     async def _restore(self, data: Path, version: str) -> None:
         """Make a data directory from the database file alone."""

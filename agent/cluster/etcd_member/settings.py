@@ -34,6 +34,8 @@ QUOTA_BYTES = 2 * 2**30
 """The size of the database at which etcd refuses writes. This is etcd's default."""
 COMPACTION_RETENTION = "1h"
 """A watch that was interrupted can continue within this time."""
+SNAPSHOT_COUNT = 1000
+"""Log entries between two snapshots. Until the first, a new member replays every write, even those that filled etcd."""
 MAX_TXN_OPS = 4096
 """A commit of many records, with their names, is one transaction."""
 MAX_REQUEST_BYTES = 8 * 2**20
@@ -149,6 +151,7 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         "election-timeout": ELECTION_TIMEOUT,
         "auto-compaction-mode": "periodic",
         "auto-compaction-retention": COMPACTION_RETENTION,
+        "snapshot-count": SNAPSHOT_COUNT,
         **COMMON_SETTINGS,
     }
     # YAML refuses the surrogate pairs with which JSON escapes some characters.

@@ -54,6 +54,7 @@ from agent.cluster.etcd_member.eviction_check import EvictionCheck
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step
 from agent.cluster.etcd_member.peer_answers import PeerAnswers
+from agent.cluster.etcd_member.raft_log import is_raft_learner
 from agent.cluster.etcd_member.settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.cluster.etcd_member.unit import EtcdUnit, prepare_in_thread
 from agent.cluster.etcd_member.versions import MemberVersions
@@ -67,7 +68,7 @@ from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
 from agent.records.etcd.messages import ListedMember, StatusResponse
-from agent.records.record_store import RecordStore
+from agent.records.etcd.store import EtcdStore
 from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity, https_url
 
@@ -112,7 +113,7 @@ class MemberSupervisor:
         peer_files: PeerTlsFiles,
         identity: Callable[[], HeadIdentity],
         registry: HeadRegistry,
-        store: RecordStore,
+        store: EtcdStore,
         peers: PinnedCaClient,
         clock: Clock,
     ) -> None:
@@ -167,6 +168,13 @@ class MemberSupervisor:
             return None
         return await self._checks.read_versions(self._membership.etcd_version, status)
 
+    async def is_learner(self) -> bool:
+        """Return whether the files of this head's member show that it has no vote. This needs no quorum."""
+        data = self.data_directory
+        with contextlib.suppress(ValueError):  # Only the founder's member is not named after its id, and it votes.
+            return data is not None and bool(await self._disks.state.run(is_raft_learner, data, int(data.name, 16), 0))
+        return False
+
     async def remove_own_member(self) -> None:
         """Ask the others to remove this head's etcd member, and wait for that. Raises Unavailable."""
         self._gives_up_member = True
@@ -192,7 +200,7 @@ class MemberSupervisor:
     async def reconcile(self, cluster_view: Callable[[], ClusterView], interruptions: Interruptions) -> Pause | None:
         """Run one pass. Returns a short pause while a change is in progress. Raises Unavailable."""
         is_settled = self._store.has_quorum and not self._quick_passes_left and not self._registry.evidence
-        if is_settled and self._clock.monotonic() < self._rest_until:
+        if is_settled and not self._store.is_full and self._clock.monotonic() < self._rest_until:
             return None
         heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
@@ -224,7 +232,7 @@ class MemberSupervisor:
         elif status is not None:
             await interruptions.run_in_turn("restart this head's etcd member", self._restart_member)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
-        has_work = change or self.problem or self._silence or must_interrupt
+        has_work = change or self.problem or self._silence or must_interrupt or self._store.is_full
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
         is_waiting = change is not None or own is None or must_interrupt or any(member.learner for member in listed)
         if is_waiting and self._quick_passes_left:

@@ -121,12 +121,15 @@ class DatabaseManager:
             return None
 
         log_problem = await load(with_log=True)
-        if log_problem is None:
-            return None
-        if problem := await load(with_log=False):
+        if log_problem and (problem := await load(with_log=False)):
             return f"this head's etcd member may have newer records, but cannot be read: {problem}"
+        assert self.etcd is not None
         # etcd does not start on a log in which its member was removed. It has applied all entries before that one.
-        if self.etcd is not None and self.etcd.eviction.is_shut_out:
+        if self.etcd.eviction.is_shut_out:
+            return None
+        if await self.etcd.is_learner():  # Nor does it start on the log of a learner.
+            return "this head's etcd member is a learner, so a head with a vote may have newer records"
+        if log_problem is None:
             return None
         return f"the log of this head's etcd member may have newer records, but cannot be read: {log_problem}"
 

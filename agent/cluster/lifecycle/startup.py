@@ -83,6 +83,7 @@ async def open_membership(
             backups=state / "backups",
             wait=0.0,
             must_flush=lambda: etcd is not None and etcd.cluster.may_have_two_voters,
+            is_site_etcd=bool(config.etcd.endpoints),
         )
         records = await runtime.stack.enter_async_context(opening)
     else:
@@ -99,6 +100,7 @@ async def open_membership(
     if isinstance(loop := asyncio.get_running_loop(), EventLoop):
         registry.on_change(lambda known: loop.remember_addresses(known.addresses_by_host))
     if client is not None and not config.etcd.endpoints:
+        assert isinstance(records, EtcdStore)
         etcd = MemberSupervisor(
             disks=runtime.disks,
             config=config,

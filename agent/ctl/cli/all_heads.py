@@ -79,7 +79,7 @@ class _AllHeads:
 
     def run_with_plans(self) -> dict[str, HeadOutcome]:
         """Collect a dry run of each head, ask once, and let each head do at most what it has shown."""
-        outcomes = {uid: self.run(uid, dry_run=True) for uid in self.labels}
+        outcomes = run_in_parallel(partial(self.run, dry_run=True), self.labels)
         if self._arguments.dry_run:
             return outcomes
         plans = {uid: plan for uid, plan in outcomes.items() if isinstance(plan, Result)}

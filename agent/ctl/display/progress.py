@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 _INTERVAL = 0.5
 """Seconds between two polls."""
+_LINE = threading.Lock()
+"""Of several requests at the same time, one at a time shows its progress."""
 
 
 class Transfer:
@@ -102,7 +104,11 @@ def _draw(console: Console, poll: Callable[[], Progress | None], doing: Message 
     from rich.text import Text
 
     begun = time.monotonic()
+    while not _LINE.acquire(blocking=False):
+        if ended.wait(_INTERVAL):
+            return
     with contextlib.ExitStack() as stack:
+        stack.callback(_LINE.release)
         live = Live(console=console, transient=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False)
         stack.callback(live.stop)
         while not ended.wait(_INTERVAL):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 
@@ -10,13 +11,17 @@ from agent.base.text.advice import Message, Text, ctl
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import Compacted
 from agent.records.etcd.key_layout import KeyLayout
-from agent.records.etcd.messages import Alarm, AlarmsResponse, EtcdResponse
+from agent.records.etcd.messages import Alarm, AlarmsResponse, EtcdResponse, ListedMember
 from agent.records.etcd.progress import ProgressTracker
+from agent.records.etcd.quorum_check import ALARM_INTERVAL
 
 MIN_RECLAIMABLE_BYTES = 2**20
 """A member does not answer during a defragmentation, so a smaller gain is not worth it."""
 CLEAN_TIMEOUT = 120.0
 """Seconds that a defragmentation or a compaction may take."""
+LEARNER_REMOVAL_TIMEOUT = 2 * ALARM_INTERVAL
+"""Seconds in which the agent beside the leader reads the alarm, and removes the learner."""
+_POLL_INTERVAL = 0.5
 COMPACT, DEFRAGMENT_PREFIX, DISARM = "compact", "defragment:", "disarm"
 NOSPACE = "NOSPACE"
 
@@ -24,7 +29,8 @@ NOSPACE = "NOSPACE"
 class EtcdMaintenance:
     """Every method raises Unavailable if etcd does not answer."""
 
-    def __init__(self, client: EtcdClient, layout: KeyLayout) -> None:
+    def __init__(self, client: EtcdClient, layout: KeyLayout, *, is_site_etcd: bool) -> None:
+        self._is_site_etcd = is_site_etcd
         self._client = client
         self._progress = ProgressTracker(client)
         self._layout = layout
@@ -57,9 +63,9 @@ class EtcdMaintenance:
         """Return the useful actions in their order, with the bytes that each frees.
 
         A full etcd needs a compaction first, and at the end its alarm must be disarmed. The leader is defragmented
-        last.
+        last. etcd defragments no learner.
         """
-        members = await self._client.members()
+        members = await self._list_voters()
         is_full = await self._is_full()
         statuses = await self._client.statuses(members)
         actions = {COMPACT: 0} if is_full else {}
@@ -79,6 +85,8 @@ class EtcdMaintenance:
             with contextlib.suppress(Compacted):
                 await self._client.call("kv/compaction", body, EtcdResponse, attempt=CLEAN_TIMEOUT)
         elif action == DISARM:
+            for learner in await self._list_oversized_learners():
+                await self._wait_for_removal(learner)
             for alarm in await self._client.alarms():
                 if alarm.alarm == NOSPACE:
                     body = {"action": "DEACTIVATE", "memberID": str(alarm.member), "alarm": alarm.alarm}
@@ -90,7 +98,7 @@ class EtcdMaintenance:
         return 0
 
     async def _defragment(self, name: str) -> int:
-        members = await self._client.members()
+        members = await self._list_voters()
         member = next((member for member in members if member.name == name), None)
         url = self._client.member_url(member) if member is not None else None
         if member is None or url is None:
@@ -104,6 +112,33 @@ class EtcdMaintenance:
         await self._client.call_member(url, "maintenance/defragment", {}, EtcdResponse, seconds=CLEAN_TIMEOUT)
         before = found[member.id].status.size if member.id in found else 0
         return max(0, before - (await self._client.status(url)).size)
+
+    async def _list_voters(self) -> list[ListedMember]:
+        return [member for member in await self._client.members() if not member.learner]
+
+    async def _list_oversized_learners(self) -> list[ListedMember]:
+        """Return the learners that may raise the alarm again: their files are larger than the defragmented ones."""
+        members = await self._client.members()
+        statuses = await self._client.statuses(members)
+        limit = max((one.size for one in statuses.values() if not one.learner), default=0) + MIN_RECLAIMABLE_BYTES
+
+        def is_oversized(learner: ListedMember) -> bool:
+            if status := statuses.get(learner.id):
+                return status.size >= limit
+            return not self._is_site_etcd  # No agent removes a dead learner of the site, so it would stop every clean.
+
+        return [member for member in members if member.learner and is_oversized(member)]
+
+    async def _wait_for_removal(self, learner: ListedMember) -> None:
+        """Wait for the change that `next_member_change` makes in a full database. Raises Conflict."""
+        problem = f"etcd cannot defragment its learner {learner.name}, whose file would fill the database again"
+        if self._is_site_etcd:
+            raise Conflict(f"{problem}. Run `etcdctl member remove {learner.id:x}`, clean again, and add a new learner")
+        deadline = self._client.clock.monotonic() + LEARNER_REMOVAL_TIMEOUT
+        while any(member.id == learner.id for member in await self._client.members()):
+            if self._client.clock.monotonic() > deadline:
+                raise Conflict(f"{problem}. Agents replace it from 0.13.0 on: upgrade every head, and clean again")
+            await asyncio.sleep(_POLL_INTERVAL)
 
     async def _is_full(self) -> bool:
         return any(alarm.alarm == NOSPACE for alarm in await self._client.alarms())

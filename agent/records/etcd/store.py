@@ -59,6 +59,8 @@ class EtcdStore:
         root: str,
         backups: Path | None,
         must_flush: Callable[[], bool],
+        *,
+        is_site_etcd: bool,
     ) -> None:
         layout = KeyLayout(root)
         self._disks = disks
@@ -76,7 +78,7 @@ class EtcdStore:
         self._committer = Committer(client, layout, self._cache, self._quorum_check, clock, owner)
         self._disk_copy = DiskCopy(disks, copy, self._cache, self._quorum_check, clock, backups)
         self.on_change(self._disk_copy.on_change)
-        self._maintenance = EtcdMaintenance(client, layout)
+        self._maintenance = EtcdMaintenance(client, layout, is_site_etcd=is_site_etcd)
 
     @classmethod
     @contextlib.asynccontextmanager
@@ -93,6 +95,7 @@ class EtcdStore:
         root: str = ROOT,
         wait: float = OPEN_TIMEOUT,
         must_flush: Callable[[], bool] = lambda: False,
+        is_site_etcd: bool = False,
     ) -> AsyncIterator[EtcdStore]:
         """Open the store of head `owner`, with or without a quorum. The caller closes the client.
 
@@ -100,7 +103,7 @@ class EtcdStore:
         this head's records before another history of etcd replaces them. `must_flush` returns whether one member
         alone must be able to recover each change that this store has acknowledged.
         """
-        store = cls(disks, client, owner, clock, copy, root, backups, must_flush)
+        store = cls(disks, client, owner, clock, copy, root, backups, must_flush, is_site_etcd=is_site_etcd)
         await store._disk_copy.load()
         loops = loops or Loops(disks)
         failure: AgentError | None = None

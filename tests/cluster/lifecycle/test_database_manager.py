@@ -53,6 +53,9 @@ class Member:
             **unused | {"records": self.store, "etcd": self, "etcd_unit": self, "member_copy": self}
         )
 
+    async def is_learner(self) -> bool:
+        return False
+
     async def installed_version(self) -> str:
         return "3.5.32"
 

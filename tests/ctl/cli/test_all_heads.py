@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import re
+import threading
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from agent.ctl.display.output import format_result
 from agent.ctl.display.result import AnyResult, Result
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, files, heads_answer
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, in_turn, ok, refused, scripted
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
 FINE = Result("x", lambda name: [Table(("name",), [(name,)]), "A line."], json=[1])
@@ -149,11 +150,24 @@ def test_a_dry_run_on_all_heads_asks_nothing(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr, changed_heads(agent)) == (ExitStatus.OK, "", [])
 
 
+def test_the_heads_make_their_plans_at_the_same_time(tmp_path: Path) -> None:
+    all_asked = threading.Barrier(3, timeout=20)
+
+    def plan(_request):
+        all_asked.wait()
+        return files([stored("a.iso")])
+
+    answers = {"GET /heads": heads_answer(THREE_HEADS), "DELETE /head/files/unused?dry_run=1": plan}
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--all-heads", "files", "rm", "--dry-run")
+    assert (done.returncode, done.stdout.count("a.iso")) == (0, 3)
+
+
 def test_a_head_that_had_no_plan_is_left_out(tmp_path: Path) -> None:
     listed = files([stored("a.iso")])
     answers: Answers = {
         "GET /heads": heads_answer(THREE_HEADS),
-        "DELETE /head/files/unused?dry_run=1": in_turn(refused(503, "it is busy"), listed),
+        "DELETE /head/files/unused?dry_run=1": lambda request: listed if request.head else refused(503, "it is busy"),
         "POST /head/files/remove": listed,
     }
     with scripted(tmp_path, answers) as agent:

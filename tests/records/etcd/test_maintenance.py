@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
+from agent.records.etcd import maintenance
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
@@ -82,6 +84,31 @@ async def test_clean_frees_a_full_etcd_although_a_member_is_lost(tmp_path: Path)
             done = await cleaner.clean()
 
             assert done.skipped == []
+            await store.commit(Put(Kind.IMAGE, UID, {"text": "x" * LARGE}, "i"))
+        await client.close()
+
+
+@pytest.mark.parametrize(("is_site_etcd", "advice"), [(True, "etcdctl member remove {:x}`"), (False, "upgrade every")])
+async def test_a_full_learner_that_no_agent_removes_is_explained(tmp_path, monkeypatch, is_site_etcd, advice):
+    monkeypatch.setattr(maintenance, "LEARNER_REMOVAL_TIMEOUT", 0.1)
+    with etcd(heartbeat=50, election=500, options=[f"--quota-backend-bytes={8 * 2**20}"]) as cluster:
+        client = cluster.client()
+        (first,) = cluster.members
+        second = replace(first, name="m2", address=first.address[:-1] + "2", process=None)
+        cluster.members.append(second)
+        await client.change_members(first.url, "add", peerURLs=[second.peer_url], isLearner=True)
+        cluster.start(second, state="existing")
+        learner = (await client.status(second.url)).header.member_id
+        async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock(), is_site_etcd=is_site_etcd) as store:
+            with pytest.raises(Unavailable, match="quota"):
+                await _fill(store)
+            cleaner = _cleaner(store, tmp_path)
+
+            (skipped,) = (await cleaner.clean()).skipped
+            assert (skipped.action, advice.format(learner) in str(skipped)) == ("disarm", True)
+
+            await client.change_members(first.url, "remove", ID=str(learner))
+            assert (await cleaner.clean()).skipped == []
             await store.commit(Put(Kind.IMAGE, UID, {"text": "x" * LARGE}, "i"))
         await client.close()
 

@@ -30,6 +30,7 @@ class FakeServer:
     received: bytearray = field(default_factory=bytearray)
     connections: int = 0
     ended: int = 0
+    writers: list[asyncio.StreamWriter] = field(default_factory=list)
 
     @property
     def url(self) -> str:
@@ -49,11 +50,9 @@ async def fake_server(
     if answer is not None:
         made.answer = answer
 
-    writers: list[asyncio.StreamWriter] = []
-
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         made.connections += 1
-        writers.append(writer)
+        made.writers.append(writer)
         tls = writer.get_extra_info("ssl_object")
         with contextlib.suppress(ConnectionError, ssl.SSLError):
             while piece := await reader.read(65536):
@@ -81,7 +80,7 @@ async def fake_server(
         await asyncio.sleep(0)
         server.close()
         await server.wait_closed()
-        for writer in writers:
+        for writer in made.writers:
             if not writer.is_closing():
                 writer.transport.abort()
         await wait_for(lambda: made.ended == made.connections)
