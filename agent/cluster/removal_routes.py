@@ -6,7 +6,8 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from agent.base.errors import Conflict, Forbidden
+from agent.base.errors import Forbidden
+from agent.cluster.lifecycle.down_heads import evict_down_heads
 from agent.cluster.lifecycle.manager import MembershipManager
 from agent.heads.routes import cluster_view_meta
 from agent.heads.service import HeadService
@@ -19,7 +20,6 @@ from agent.heads.wire import (
     LIST_SOLE_FILES,
     DownHead,
     KeptHead,
-    RecordSource,
     StopCheck,
 )
 from agent.tokens.wire import tokens_meta
@@ -75,27 +75,19 @@ async def _evict(
     find: FindSoleFiles,
     plan: Collection[str] | None,
 ) -> Result:
-    dry_run, force = request.flag("dry_run"), request.flag("force")
-    recovery = {}
+    dry_run = request.flag("dry_run")
+    force = request.flag("force")
     if force and not request.caller.has_root_rights:
         raise Forbidden("?force=1 needs root on this head's Unix socket. Use sudo", code="root-only")
     down = [head.uid for head in heads.list_down()]
     sole_files = await try_find_sole_files(find, [uid for uid in down if plan is None or uid in plan])
     tokens = await heads.list_tokens([heads.self_uid, *down])
-    try:
-        removed, kept = await heads.remove_down(plan, dry_run=dry_run)
-        alone = False
-    except Conflict as err:
-        removed, kept, alone = heads.list_down(), [], True
-        is_planned = plan is None or all(head.uid in plan for head in removed)
-        if not (force and is_planned and err.code == "two-heads"):
-            raise
-        if not dry_run:
-            done = await membership.recover(evicted=[head.uid for head in removed])
-            recovery["records"] = RecordSource(done.source, done.reason, done.unread_data)
-    uids = request.audit_fields["head_uid"] = [head.uid for head in removed]
+    removed, kept, alone, recovered_from = await evict_down_heads(heads, membership, plan, dry_run=dry_run, force=force)
+    uids = [head.uid for head in removed]
+    request.audit_fields["head_uid"] = uids
     skipped = kept if plan is None else set(plan).difference(uids)
     request.record_outcome(changed=bool(removed) and not dry_run, kept=len(skipped))
+    recovery = {"records": recovered_from} if recovered_from else {}
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **cluster_view_meta(heads.cluster_view())}
     meta |= sole_files_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
     # A head that continues alone begins a new cluster, in which no token is valid.

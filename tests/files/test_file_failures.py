@@ -11,7 +11,7 @@ import pytest
 from agent.config import load
 from agent.files.failures import FailedRemoval
 from agent.files.file_entries import SlotAccess
-from tests.files.disk.test_permissions import AGENT, as_agent, files, root
+from tests.files.disk.unprivileged_store import AGENT, as_agent, files, root
 from tests.files.small_store import HOUR, setup, store
 from tests.support.agents.local_head import LocalHead
 from tests.support.logs import log_lines

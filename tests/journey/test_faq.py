@@ -1,13 +1,17 @@
 """The procedures of the FAQ, as printed, on booted heads."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
 
 from tests.journey.page import Page
 from tests.journey.reader import SECONDS
 from tests.journey.shell import WORK, type_command
 from tests.support.heads import Heads
-from tests.support.heads.cluster import PORT, STATE, Cluster, everywhere
-from tests.support.heads.head import wait_for
+from tests.support.heads.cluster import PORT, STATE, Cluster, everywhere, stop_with_etcd
+from tests.support.heads.head import CONFIG, wait_for
 from tests.support.heads.layers import CHECKOUT
 from tests.support.heads.network import NETWORK
 
@@ -63,6 +67,76 @@ def test_a_new_head_serves_the_backup_of_a_lost_one(fresh):
     wait_for(lambda: new.run(*served, check=False).stdout == "kernelimage", "the boot set", SECONDS)
     assert new.path("/srv/images/site.ks").read_text() == "reboot\n"
     wait_for(lambda: is_well(new), "a good status", SECONDS, 1)
+
+
+def test_the_settings_keep_every_file_and_choose_the_address_and_the_log_level(fresh):
+    head = install(fresh())
+    page = Page("faq.md")
+    settings = [page.file("keep = *"), "root = /srv/images\nmin_age = 1s", page.file("level = debug")]
+    head.run("sh", "-c", "cd /srv/images; mkdir d; echo x | tee a.iso > d/b.iso; chown -R --reference=. .")
+    head.write(CONFIG, "\n".join(settings).replace("10.1.0.10", head.address))
+    follow(head, "cw-headctl setup")  # That takes longer than min_age.
+
+    assert head.run("ss", "-Hltn", f"sport = {PORT}").stdout.split()[3::5] == [f"{head.address}:{PORT}"]
+    for words in ("", "a.iso", "--recursive d", "--overrule d"):
+        head.run("cw-headctl", "files", "rm", "--force", "--yes", *words.split(), check=False)
+    assert [head.path(f"/srv/images/{name}").exists() for name in ("a.iso", "d/b.iso")] == [True, True]
+    assert head.run("journalctl", "-q", "-u", "clusterware-head-agent", "-p", "debug..debug").stdout
+    assert measure_state(head) <= 2
+
+
+def test_a_crash_of_a_disabled_service_is_reported_and_left_to_its_manager(fresh):
+    head = fresh()
+    unit = "[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
+    for name in ("managed", "ours"):
+        head.write(f"/etc/systemd/system/{name}.service", unit)
+    head.systemctl("enable", "ours")
+    head.systemctl("start", "managed", "ours")
+    head.start_agent("[services]\npatterns = managed, ours\nheal_backoff = 1s\n")
+    first_run = head.show("ours", "InvocationID")
+
+    head.systemctl("kill", "--signal=KILL", "managed", "ours")
+
+    wait_for(lambda: head.show("ours", "InvocationID") not in ("", first_run), "a restart", SECONDS)
+    assert (is_well(head), head.show("managed", "ActiveState")) == (False, "failed")
+    assert "services, managed" in head.run("cw-headctl", "status", check=False).stdout
+
+
+def measure_state(head):
+    """In MiB."""
+    return int(head.run("du", "-sm", STATE).stdout.split()[0])
+
+
+def expire_certificate(head):
+    path = head.path(f"{STATE}/head.pem")
+    valid = x509.load_pem_x509_certificate(path.read_bytes())
+    ca_key = serialization.load_pem_private_key(head.path(f"{STATE}/ca.key").read_bytes(), None)
+    end = datetime.now(UTC).replace(tzinfo=None) - timedelta(days=1)
+    start = end - timedelta(days=365)
+    builder = x509.CertificateBuilder(
+        valid.issuer, valid.subject, valid.public_key(), 1, start, end, [*valid.extensions]
+    )
+    expired = builder.sign(ca_key, valid.signature_hash_algorithm).public_bytes(serialization.Encoding.PEM)
+    for copy in head.path(STATE).glob("*.pem"):
+        copy.write_bytes(copy.read_bytes().replace(valid.public_bytes(serialization.Encoding.PEM), expired))
+    assert expired in path.read_bytes()
+
+
+@pytest.mark.rare
+def test_a_head_returns_with_an_expired_certificate():
+    with Heads() as run:
+        cluster = Cluster(run)
+        cluster.start(run.boot_all("head1", "head2", "head3"))
+        cluster.settled()
+        late = cluster.heads[2]
+        assert 120 < measure_state(late) < 130
+        stop_with_etcd(late)
+        expire_certificate(late)
+        run.power_off(late)
+        run.power_on(late)
+
+        cluster.settled(seconds=SECONDS)
+        everywhere(cluster.heads, is_well, "a good status", SECONDS)
 
 
 @pytest.mark.rare

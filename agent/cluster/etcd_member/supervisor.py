@@ -44,7 +44,6 @@ from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Unavailable
 from agent.base.jobs.loops import Pause
-from agent.base.jobs.observed_time import ObservedDuration
 from agent.base.text.advice import Message, Text, command, ctl
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.changer import MemberChanger
@@ -53,6 +52,7 @@ from agent.cluster.etcd_member.cross_signatures import CrossSignatures
 from agent.cluster.etcd_member.eviction_check import EvictionCheck
 from agent.cluster.etcd_member.interruptions import Interruptions
 from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.etcd_member.pacing import QUICK_PASS_INTERVAL, Cooldown, PassPace, Silence
 from agent.cluster.etcd_member.peer_answers import PeerAnswers
 from agent.cluster.etcd_member.raft_log import is_raft_learner
 from agent.cluster.etcd_member.settings import LocalMember, make_local_member, permanent_settings, render_settings
@@ -77,12 +77,6 @@ log = structlog.get_logger()
 SEE_MEMBER_JOURNAL = Message("see `{}`", command("journalctl", "-u", ETCD_UNIT, root=True))
 READY_TIMEOUT = 15.0
 """Seconds until a member must answer if there is a quorum."""
-QUICK_PASS_INTERVAL = 0.5
-"""Seconds between two passes while a change is in progress."""
-MAX_QUICK_PASSES = 20
-"""The loop's own interval applies after so many quick passes without a change."""
-REST_INTERVAL = 15.0
-"""Seconds between two passes while a cluster with a surplus head has all its voters, and nothing changes."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
 LAST_STATUS_TIMEOUT = 10.0
@@ -133,19 +127,17 @@ class MemberSupervisor:
         self._identity = identity
         self._registry = registry
         self._store = store
-        self._clock = clock
         self.answers = PeerAnswers(registry, self._signatures, peer_files)
         self.eviction = EvictionCheck(registry, store, self._signatures, clock)
         self._gives_up_member = False
-        self._silence: ObservedDuration | None = None
-        self._quick_passes_left = MAX_QUICK_PASSES
+        self._silence = Silence(clock)
+        self._pace = PassPace(clock)
         self._outdated_url: str | None = None
         """The client URL of this head's member while it works with former settings, and waits for its restart."""
         self._refusal: str | None = None
         """Why the unit has refused the last start."""
-        self._next_start = 0.0
-        self._next_version_check = 0.0
-        self._rest_until = 0.0
+        self._start_cooldown = Cooldown(clock, REFUSED_START_INTERVAL)
+        self._version_cooldown = Cooldown(clock, VERSION_INTERVAL)
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, registry, store, clock
         )
@@ -199,8 +191,8 @@ class MemberSupervisor:
 
     async def reconcile(self, cluster_view: Callable[[], ClusterView], interruptions: Interruptions) -> Pause | None:
         """Run one pass. Returns a short pause while a change is in progress. Raises Unavailable."""
-        is_settled = self._store.has_quorum and not self._quick_passes_left and not self._registry.evidence
-        if is_settled and not self._store.is_full and self._clock.monotonic() < self._rest_until:
+        is_well = self._store.has_quorum and not self._store.is_full and not self._registry.evidence
+        if is_well and self._pace.is_resting:
             return None
         heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
@@ -208,7 +200,8 @@ class MemberSupervisor:
         has_revoked = await self._signatures.exchange(heads, signers)
         self._update_endpoints()
         listed = await self._read_members()
-        have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
+        have_members_changed = listed != self.cluster.listed
+        self.cluster.listed = listed
         self._update_endpoints()
         if self._store.has_quorum:
             with contextlib.suppress(AgentError):  # If this lasts, each question about the members probes them.
@@ -221,7 +214,7 @@ class MemberSupervisor:
             await self._save_etcd_version(status)
         change = await self.cluster.next_change(listed, status, cluster_view)
         if have_members_changed or change not in (None, self.cluster.last_change):
-            self._quick_passes_left = MAX_QUICK_PASSES
+            self._pace.note_change()
         if change is not None:
             await self.cluster.apply(change)
         must_interrupt = own is not None and (has_revoked or self._outdated_url is not None)
@@ -232,16 +225,12 @@ class MemberSupervisor:
         elif status is not None:
             await interruptions.run_in_turn("restart this head's etcd member", self._restart_member)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
-        has_work = change or self.problem or self._silence or must_interrupt or self._store.is_full
-        self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
+        has_work = change or self.problem or self._silence.has_begun or must_interrupt or self._store.is_full
         is_waiting = change is not None or own is None or must_interrupt or any(member.learner for member in listed)
-        if is_waiting and self._quick_passes_left:
-            self._quick_passes_left -= 1
-            return Pause(QUICK_PASS_INTERVAL)
-        return None
+        return self._pace.end_pass(may_rest=is_complete and not has_work, expects_change=is_waiting)
 
     def _on_heads_changed(self) -> None:
-        self._quick_passes_left = MAX_QUICK_PASSES
+        self._pace.note_change()
         self._update_endpoints()
         self.wake_event.set()
 
@@ -262,7 +251,7 @@ class MemberSupervisor:
             try:
                 await self._run_existing_member()
             finally:
-                self._silence = None  # No member answers without a quorum, so this one is not lost.
+                self._silence.end()  # No member answers without a quorum, so this one is not lost.
             raise
         await self._check_removed()
         if self.problem is _NO_DATA:
@@ -283,8 +272,8 @@ class MemberSupervisor:
         self, listed: Sequence[ListedMember], own: ListedMember | None, head: Head | None, status: StatusResponse | None
     ) -> None:
         is_silent = False
-        if self._silence is not None and status is None:
-            if self._silence.observe(self._clock.monotonic()) > REPLACE_AFTER:
+        if self._silence.has_begun and status is None:
+            if self._silence.exceeds(REPLACE_AFTER):
                 # The request may have timed out because this agent was paused, or because the disk is slow.
                 status = await self.cluster.status(self._client_url, LAST_STATUS_TIMEOUT) if own is not None else None
                 is_silent = status is None
@@ -376,31 +365,31 @@ class MemberSupervisor:
         self._outdated_url = url if outdated is not None and outdated.leader else None
         self._update_endpoints()
         if self._outdated_url:  # The quorum may need it, so its restart is planned work.
-            self._silence = self.problem = None
+            self._silence.end()
+            self.problem = None
             return
         if status is not None and is_current:
-            self._silence = self._refusal = None
+            self._silence.end()
+            self._refusal = None
             self.problem = await self._checks.running_member_problem(member, self._membership.etcd_version, status)
             await self._unit.mark_initialized()
             return
-        if self._silence is None:
-            self._silence = ObservedDuration(self._clock.monotonic())
+        self._silence.begin()
         if problem := await self._checks.start_problem(member, self._membership.etcd_version):
             self.problem = problem
-            self._silence = None  # Its data are intact, so it is not lost.
+            self._silence.end()  # Its data are intact, so it is not lost.
             self._refusal = None
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
-        if self._refusal is None or self._clock.monotonic() >= self._next_start:
+        if self._refusal is None or not self._start_cooldown.is_active:
             await self._unit.run(present if is_current and present else wanted)
             self._refusal = await self._checks.take_refusal(member)
-            self._next_start = self._clock.monotonic() + REFUSED_START_INTERVAL
+            self._start_cooldown.start()
         if self._refusal is not None:
             self.problem = self._refusal
-            self._silence = None  # It is not lost, and a new member would start without the unit's check.
+            self._silence.end()  # It is not lost, and a new member would start without the unit's check.
             raise Unavailable(self._refusal, code="member-down")
-        # `remove_own_member` runs beside the passes, and may have ended the silence during an await above.
-        is_late = self._silence is not None and self._silence.observe(self._clock.monotonic()) > READY_TIMEOUT
+        is_late = self._silence.exceeds(READY_TIMEOUT)
         self.problem = (
             Message("this head's etcd member does not answer: {}", SEE_MEMBER_JOURNAL)
             if is_late and self._store.has_quorum
@@ -410,9 +399,9 @@ class MemberSupervisor:
     async def _save_etcd_version(self, status: StatusResponse) -> None:
         """Save the cluster's version, for `MemberChecks`. During an upgrade it may change at any moment."""
         is_upgrading = not status.version.startswith(f"{self._membership.etcd_version}.")
-        if not is_upgrading and self._clock.monotonic() < self._next_version_check:
+        if not is_upgrading and self._version_cooldown.is_active:
             return
-        self._next_version_check = self._clock.monotonic() + VERSION_INTERVAL
+        self._version_cooldown.start()
         version = ".".join((await self._client.cluster_version(self._client_url or "")).split(".")[:2])
         if version[:1].isdigit() and version != self._membership.etcd_version:
             await self._save_membership(replace(self._membership, etcd_version=version))
@@ -446,7 +435,8 @@ class MemberSupervisor:
     async def _save_member_name(self, member: str) -> None:
         if member != self._membership.member:
             await self._save_membership(replace(self._membership, member=member))
-            self._silence = self._outdated_url = None
+            self._silence.end()
+            self._outdated_url = None
             self._update_endpoints()
 
     async def _has_data(self) -> bool:

@@ -1,8 +1,16 @@
-"""Answers of an agent of 0.2, which may run after an upgrade, or on another head. They get today's fields."""
+"""Answers of an agent of 0.2 or 0.3, which may run after an upgrade, or on another head. They get today's fields."""
 
 from __future__ import annotations
 
+import shlex
+from dataclasses import asdict
+from functools import reduce
+from itertools import groupby
 from typing import Any
+
+from agent.base.text.advice import Command, Message, command
+
+_STATES = {"activating": "starting", "deactivating": "stopping", "failed": "failed", "inactive": "stopped"}
 
 
 def is_old_version(version: str | None) -> bool:
@@ -20,6 +28,61 @@ def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
         if isinstance(row, dict):
             _complete_row(path, row)
     _complete_envelope(path, envelope)
+
+
+def complete_service(row: dict[str, Any]) -> dict[str, Any]:
+    """Return a row of GET /head/services with today's fields."""
+    if "state" not in row:
+        return _assess(row)
+    if row["command"] and "command_steps" not in row:  # 0.3.0. --head and --dev must adapt its command, too.
+        parts = groupby(shlex.split(row["command"]), "&&".__eq__)
+        line = reduce(Command.then, [command(*words) for is_operator, words in parts if not is_operator])
+        return {**row, "command": str(line), "command_steps": list(map(asdict, Message.of(line).steps))}
+    return row
+
+
+def complete_service_details(details: dict[str, Any]) -> dict[str, Any]:
+    """Return the data of GET /head/service/NAME with today's fields."""
+    service = complete_service(details["service"])
+    if "state" not in details["service"]:
+        if service["sub_state"].startswith("auto-restart"):
+            service["state"] = "crashing"
+        elif service["state"] == "stopped" and details["triggers"]:
+            service["state"] = "idle"
+    return {"journal": (), **details, "service": service}
+
+
+def complete_service_result(result: dict[str, Any]) -> dict[str, Any]:
+    """Return a result of POST /head/services with today's fields. An agent of 0.2 does not report what has changed."""
+    actions = [{"changed": step["result"] != "skipped", **step} for step in result["actions"]]
+    return {"changed": True, **result, "actions": actions}
+
+
+def _assess(row: dict[str, Any]) -> dict[str, Any]:
+    """Derive the state of a service from systemd's, for an agent of 0.2."""
+    is_up = row["status"] == "up"
+    should_run = row.get("should_run", False)
+    active_state = row["active_state"]
+    if row.get("starting"):
+        state = "starting"
+    elif active_state in _STATES:
+        state = _STATES[active_state]
+    elif is_up:
+        state = "ready"
+    else:
+        state = "unknown"
+    return {
+        "type": "",
+        "starting": False,
+        "should_run": should_run,
+        **row,
+        "state": state,
+        "reason": f"systemd calls it {active_state}; an agent of 0.2 reports no more",
+        "level": "failed" if should_run and not is_up else "ok",
+        "command": None,
+        "expected": is_up or should_run,
+        "possible_actions": (),
+    }
 
 
 def _complete_envelope(path: str, envelope: dict[str, Any]) -> None:

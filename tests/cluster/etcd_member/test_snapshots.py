@@ -2,6 +2,7 @@
 
 import pytest
 
+from agent.cluster.etcd_member.bolt_file import read_applied_index
 from agent.records.etcd.messages import put_op
 from tests.support.etcd.members import etcd
 
@@ -17,6 +18,7 @@ async def test_a_member_starts_after_a_crash_if_only_reads_of_the_alarms_have_le
             await client.alarms()
         cluster.members[0].kill()
         assert list(cluster.directory.glob("m1/member/snap/*.snap"))
+        assert read_applied_index(cluster.directory / "m1/member/snap/db") > 20
         cluster.start(*cluster.members)
         assert (await client.range(b"key")).kvs[0].value == b"value"
         await client.close()

@@ -12,7 +12,7 @@ from agent.cluster.join.protocol import HeadEndpoint
 from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.records.record_store import ETCD, SQLITE
 from tests.cluster.crashes import failing_sync
-from tests.cluster.lifecycle.test_membership_refusals import INVITATION, NO_QUORUM, Member
+from tests.cluster.lifecycle.changing_member import INVITATION, NO_QUORUM, Member
 from tests.support.fakes.cluster_members import ME, OTHER, PEER
 from tests.support.waiting import wait_for
 

@@ -9,7 +9,7 @@ import shlex
 import pytest
 
 from agent.files.references.match.layout import MAX_SMALL_TREE
-from tests.field.files.test_references import UNUSED, URL, boot, local
+from tests.field.files.local_site import UNUSED, URL, boot, local
 from tests.support.ctl.terminal import on_screen
 from tests.support.machine.store_files import put, put_system
 

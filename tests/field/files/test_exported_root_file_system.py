@@ -9,7 +9,7 @@ from string import ascii_lowercase
 
 import pytest
 
-from tests.field.files.test_unused_files import UNUSED, create, kept, place, unused, write
+from tests.field.files.booted_store import UNUSED, create, kept, place, unused, write
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.watching import watching

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from tests.field.files.test_references import URL, boot, local
+from tests.field.files.local_site import URL, boot, local
 from tests.support.machine.store_files import put
 
 pytestmark = pytest.mark.release

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.field.files.test_unused_files import UNUSED, becomes_unused, kept, unused, write
+from tests.field.files.booted_store import UNUSED, becomes_unused, kept, unused, write
 from tests.support.etcd.members import server_certificate
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from tests.field.files.test_references import UNUSED, URL, boot, local
+from tests.field.files.local_site import UNUSED, URL, boot, local
 from tests.support.machine.store_files import put
 
 pytestmark = pytest.mark.release

@@ -8,8 +8,7 @@ import os
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -18,33 +17,10 @@ from typing_extensions import override
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
 from tests.contracts.file_store import FileStoreContract, Link, Put
-from tests.support.machine.disks import DISKS
+from tests.files.disk.temporary_store import files, opened, root
 from tests.support.machine.file_trees import present, write
 
-
-@pytest.fixture
-def root(tmp_path: Path) -> Path:
-    """An empty store."""
-    root = tmp_path / "store"
-    root.mkdir()
-    return root
-
-
-@contextmanager
-def opened(root: Path) -> Iterator[LocalFileStore]:
-    """The store on a directory."""
-    files = LocalFileStore(DISKS, root)
-    try:
-        yield files
-    finally:
-        files.close()
-
-
-@pytest.fixture
-def files(root: Path) -> Iterator[LocalFileStore]:
-    """The store."""
-    with opened(root) as files:
-        yield files
+__all__ = ["files", "root"]
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 
 from agent.files.disk.local_store import LocalFileStore
 from agent.records.record import Kind, Record
-from tests.files.disk.test_local_store import files, root
+from tests.files.disk.temporary_store import files, root
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
 from tests.support.machine.store_files import put_overlay

@@ -11,8 +11,8 @@ from agent.base.errors import Unavailable
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.own_directories import OwnDirectories
 from agent.files.references.roots.host_paths import StoreLocator
-from tests.files.disk.test_permissions import as_agent, root
-from tests.files.unused.test_unwritable_directories import list_grants, put, raise_cap_lease
+from tests.files.disk.unprivileged_store import as_agent, root
+from tests.files.unused.root_owned import list_grants, put, raise_cap_lease
 from tests.support.agents.image_site import image_site
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.machine.disk_faults import covered

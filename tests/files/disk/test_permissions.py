@@ -5,9 +5,6 @@ from __future__ import annotations
 import grp
 import os
 import subprocess
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
@@ -20,51 +17,17 @@ from agent.files.findings import check_scan
 from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_SCRIPT_SIZE
 from agent.files.wire import KeptFile
+from tests.files.disk.unprivileged_store import AGENT, as_agent, files, root
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present, write
 from tests.support.machine.loop_disk import loop_disk
 
+__all__ = ["files", "root"]
+
 pytestmark = [pytest.mark.own_marks, pytest.mark.uid0]
 
-AGENT = 65534
-"""The user and the group that stand for the agent's."""
 GROUP = grp.getgrgid(AGENT).gr_name
-
-
-@contextmanager
-def as_agent() -> Iterator[None]:
-    """Take the rights of the agent's user."""
-    groups = os.getgroups()
-    os.setgroups([])
-    os.setegid(AGENT)
-    os.seteuid(AGENT)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(0)
-        os.setgroups(groups)
-
-
-@pytest.fixture
-def root() -> Iterator[Path]:
-    """A store as installed: the agent's group may write, and gets all that is made there. It is not below a 0700."""
-    with tempfile.TemporaryDirectory(prefix="files-") as place:
-        Path(place).chmod(0o755)
-        root = Path(place) / "store"
-        root.mkdir()
-        os.chown(root, 0, AGENT)
-        root.chmod(0o2775)
-        yield root
-
-
-@pytest.fixture
-def files(root: Path) -> Iterator[LocalFileStore]:
-    """The store."""
-    files = LocalFileStore(DISKS, root)
-    yield files
-    files.close()
 
 
 def run(command: str) -> None:

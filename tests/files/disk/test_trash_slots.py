@@ -10,7 +10,7 @@ import pytest
 
 from agent.files.batches import BATCH_SIZE
 from agent.files.disk.trash_directory import SPARE_SLOTS
-from tests.files.disk.test_local_store import files, root
+from tests.files.disk.temporary_store import files, root
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.machine.file_trees import write
 

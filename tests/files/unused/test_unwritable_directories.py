@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
 import stat
 import struct
@@ -26,7 +25,8 @@ from agent.files.references.roots.host_files import HostFiles
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.records.record import Kind, Record
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.files.disk.test_permissions import AGENT, as_agent, root
+from tests.files.disk.unprivileged_store import AGENT, as_agent, root
+from tests.files.unused.root_owned import list_grants, put, raise_cap_lease
 from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.peers import MemoryPeers
@@ -38,29 +38,11 @@ from tests.support.waiting import eventually
 __all__ = ["root"]
 pytestmark = pytest.mark.root
 
-CAP_LEASE = 28
 OTHER_USER = 4321
 
 
 def sh(directory, script):
     subprocess.run(["bash", "-ec", f"umask 022; {script}"], cwd=directory, check=True)
-
-
-def put(root, *names):
-    for name in names:
-        subprocess.run(["mkdir", "-p", (root / name).parent], check=True, umask=0o022)
-        (root / name).write_bytes(b"\0binary")
-        (root / name).chmod(0o644)
-
-
-def raise_cap_lease():
-    """As the agent's unit does. The threads that start later inherit it."""
-    libc = ctypes.CDLL(None)
-    header = (ctypes.c_uint32 * 2)(0x20080522, 0)
-    sets = (ctypes.c_uint32 * 6)()
-    assert libc.capget(header, sets) == 0
-    sets[0] = 1 << CAP_LEASE
-    assert libc.capset(header, sets) == 0
 
 
 @asynccontextmanager
@@ -82,11 +64,6 @@ async def agent(root, *referenced, cmdline="", other_heads=None, **keys):
 async def plan(root, names, *referenced, overrule=False, **keys):
     async with agent(root, *referenced, **keys) as service:
         return (await service.remove(names, dry_run=True, recursive=True, overrule=overrule)).meta
-
-
-def list_grants(meta):
-    rows = (*meta["kept"], *meta["skipped"], *meta.get("access", ()))
-    return [row.command for row in rows if row.command and "chmod" in row.command]
 
 
 def list_modes(top):

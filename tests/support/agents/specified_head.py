@@ -22,7 +22,7 @@ from agent.systemd.unit_manager import SystemdUnitManager
 from agent.tls.client_contexts import unverified_context
 from agent.tokens.store import TokenStore
 from agent.web.request.token_claims import Claims
-from tests.cluster.lifecycle.test_membership_refusals import Member
+from tests.cluster.lifecycle.changing_member import Member
 from tests.heads.head_records import body
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.cluster_members import ME, OTHER, PEER

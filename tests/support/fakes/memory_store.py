@@ -40,6 +40,7 @@ class MemoryStore:
     revision: int = 0
     unsettled_references: frozenset[str] = frozenset()
     gate: CommitGate = field(default_factory=CommitGate)
+    is_full: bool = False
     _rows: dict[Key, _Row] = field(default_factory=dict)
     _callbacks: list[Callable[[frozenset[Kind]], None]] = field(default_factory=list)
 

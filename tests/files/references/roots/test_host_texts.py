@@ -17,7 +17,7 @@ from agent.files.references.roots.host_paths import StoreLocator
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.unused.file_service import RemovalResult
 from agent.files.wire import UnreadText
-from tests.files.disk.test_permissions import as_agent
+from tests.files.disk.unprivileged_store import as_agent
 from tests.files.references.roots.test_host_files import list_written_entries
 from tests.support.agents.image_site import image_site
 from tests.support.machine.disk_faults import covered, disconnected, unanswered
