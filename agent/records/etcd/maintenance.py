@@ -29,7 +29,7 @@ NOSPACE = "NOSPACE"
 class EtcdMaintenance:
     """Every method raises Unavailable if etcd does not answer."""
 
-    def __init__(self, client: EtcdClient, layout: KeyLayout, *, is_site_etcd: bool) -> None:
+    def __init__(self, client: EtcdClient, layout: KeyLayout, *, is_site_etcd: bool = False) -> None:
         self._is_site_etcd = is_site_etcd
         self._client = client
         self._progress = ProgressTracker(client)

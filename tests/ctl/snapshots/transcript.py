@@ -39,7 +39,7 @@ def _describe_case(case: Case) -> Iterator[str]:
     forms_by_output = defaultdict(list)
     for form in FORMS:
         run, requests = _replay_case(case, form)
-        forms_by_requests[(*_describe_requests(requests), *run.programs)].append(form)
+        forms_by_requests[(*_describe_requests(case, requests), *run.programs)].append(form)
         forms_by_output[run.status, tuple(_describe_output(case, run))].append(form)
     for (status, lines), forms in forms_by_output.items():
         yield f"--- {', '.join(forms)}: exit {status}"
@@ -70,9 +70,14 @@ def _replay_case(case: Case, form: str) -> tuple[Run, list[Request]]:
     return run, requests
 
 
-def _describe_requests(requests: Sequence[Request]) -> Iterator[str]:
+def _describe_requests(case: Case, requests: Sequence[Request]) -> Iterator[str]:
     """Changes keep their order. The reads between them run in parallel, so they are sorted by head."""
-    for is_read, group in groupby(requests, lambda one: one.method == "GET" or one.path.endswith("/verify")):
+
+    def only_reads(request):
+        is_parallel_plan = "--all-heads" in case.command and "dry_run=1" in request.name
+        return request.method == "GET" or request.path.endswith("/verify") or is_parallel_plan
+
+    for is_read, group in groupby(requests, only_reads):
         batch = list(group)
         if is_read:
             batch.sort(key=lambda one: one.headers.get("X-Head", ""))
