@@ -191,7 +191,8 @@ async def test_a_read_only_mount_is_reported_as_such(tmp_path: Path) -> None:
         subprocess.run(["mount", "-o", "remount,ro", root], check=True)
         files = LocalFileStore(DISKS, root)
         try:
-            reason = f"{root} is read-only for the agent. Run: cw-headctl config apply. "
+            remedy = "cw-headctl config apply && systemctl restart clusterware-head-agent"
+            reason = f"{root} is read-only for the agent. Run: {remedy}. "
             assert [facts.obstacle.reason[: len(reason)] for facts in await files.stat_files(["a"])] == [reason]
             assert await files.filesystem_time()
             with pytest.raises(Unavailable, match=reason):
