@@ -66,6 +66,7 @@ async def test_one_clean_on_the_learners_head_ends_a_full_database(tmp_path, mon
         assert await heads[0].records.check_integrity() == []
 
 
+@pytest.mark.rare
 async def test_the_learner_and_a_voter_that_has_missed_more_than_the_log_keeps_recover_the_last_write(tmp_path):
     async with cluster_heads(tmp_path, 4) as heads:
         await form_four(heads)
@@ -86,9 +87,11 @@ async def test_the_learner_and_a_voter_that_has_missed_more_than_the_log_keeps_r
             await wait_for(lambda: learner.records.revision >= first.records.revision, seconds=LONG)
             first.stop()
             await first.etcd.end(signal.SIGKILL)
+            await voter.etcd.end(signal.SIGKILL)  # It would still serve its agent's watch.
         await voter.restarted(starts)
         await wait_for(lambda: not learner.records.has_quorum, seconds=LONG)
 
+        assert await voter.records.get(Kind.IMAGE, LAST.uid) is None
         origin = await voter.agent.database.load_newest_records()
         assert (origin.source, origin.unread_data) == ("member", None)
         assert "is a learner" in (await learner.agent.database.load_newest_records()).reason
