@@ -19,7 +19,8 @@ def test_a_dead_part_of_a_group_is_a_finding(head: Head) -> None:
         head.systemctl("start", part)
         units.wait_seen_up(group)
         head.systemctl("kill", "--signal=KILL", part)
-        finding = units.wait_finding(group, "database (signal)", "[services] patterns")
+        finding = units.wait_finding(group, "database (signal)")
+        assert "[services] patterns" not in finding["todo"]  # The agent restarts only a part that is enabled.
         head.run("sh", "-ec", finding["command"])
         wait_for(lambda: not units.finding(group), "the start to end the finding")
         assert units.state(part) == "active"
@@ -41,7 +42,7 @@ def test_a_part_that_fails_with_its_bound_unit_is_a_finding_unless_an_operator_s
         assert (units.state(part), units.finding(group)) == ("failed", None)
         head.systemctl("start", part)
         head.systemctl("kill", "--signal=KILL", backend)
-        head.run("sh", "-ec", units.wait_finding(group, "app (exit-code)")["command"])
+        head.run("sh", "-ec", units.wait_finding(group, "app (exit-code)", "[services] patterns")["command"])
         wait_for(lambda: not units.finding(group), "the start to end the finding")
 
 
