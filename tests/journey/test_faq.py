@@ -122,37 +122,38 @@ def expire_certificate(head):
     assert expired in path.read_bytes()
 
 
-@pytest.mark.rare
-def test_a_head_returns_with_an_expired_certificate():
+@pytest.fixture
+def three_heads():
     with Heads() as run:
         cluster = Cluster(run)
         cluster.start(run.boot_all("head1", "head2", "head3"))
         cluster.settled()
-        late = cluster.heads[2]
-        assert 120 < measure_state(late) < 130
-        stop_with_etcd(late)
-        expire_certificate(late)
-        run.power_off(late)
-        run.power_on(late)
-
-        cluster.settled(seconds=SECONDS)
-        everywhere(cluster.heads, is_well, "a good status", SECONDS)
+        yield cluster
 
 
 @pytest.mark.rare
-def test_a_renamed_head_stays_in_its_cluster():
-    with Heads() as run:
-        cluster = Cluster(run)
-        cluster.start(run.boot_all("head1", "head2", "head3"))
-        cluster.settled()
-        renamed = cluster.heads[0]
-        follow(renamed, "hostnamectl", "cw-headctl setup")
+def test_a_head_returns_with_an_expired_certificate(three_heads):
+    late = three_heads.heads[2]
+    assert 120 < measure_state(late) < 130
+    stop_with_etcd(late)
+    expire_certificate(late)
+    three_heads.run.power_off(late)
+    three_heads.run.power_on(late)
 
-        cluster.settled()
-        everywhere(cluster.heads, lambda head: "mgmt1" in head.run("cw-headctl", "heads").stdout, "the new name")
-        everywhere(cluster.heads, is_well, "a good status", SECONDS)
-        by_name = ("--resolve", f"mgmt1:{PORT}:{renamed.address}", f"https://mgmt1:{PORT}/healthz")
-        assert renamed.run("curl", "--fail", "--cacert", f"{STATE}/ca.pem", *by_name, check=False).returncode == 0
+    three_heads.settled(seconds=SECONDS)
+    everywhere(three_heads.heads, is_well, "a good status", SECONDS)
+
+
+@pytest.mark.rare
+def test_a_renamed_head_stays_in_its_cluster(three_heads):
+    renamed = three_heads.heads[0]
+    follow(renamed, "hostnamectl", "cw-headctl setup")
+
+    three_heads.settled()
+    everywhere(three_heads.heads, lambda head: "mgmt1" in head.run("cw-headctl", "heads").stdout, "the new name")
+    everywhere(three_heads.heads, is_well, "a good status", SECONDS)
+    by_name = ("--resolve", f"mgmt1:{PORT}:{renamed.address}", f"https://mgmt1:{PORT}/healthz")
+    assert renamed.run("curl", "--fail", "--cacert", f"{STATE}/ca.pem", *by_name, check=False).returncode == 0
 
 
 @pytest.mark.fetched("keepalived")
