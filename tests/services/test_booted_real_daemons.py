@@ -103,6 +103,19 @@ def test_under_the_default_patterns_chrony_outlives_its_alias(fresh):
     assert units.head.systemctl("is-enabled", service) == "enabled"
 
 
+@pytest.mark.parametrize(("package", "alias"), [("openssh-server", "sshd.service"), ("chrony", "chronyd.service")])
+def test_systemd_keeps_track_of_a_daemon_that_gets_its_alias_back(fresh, package, alias):
+    """If a unit names the alias, systemd keeps a stub, whose state may replace the daemon's (systemd/systemd#14141)."""
+    units, service = start(fresh(), package)
+    pid = units.pid(service)
+
+    units.head.systemctl("disable", service)
+    assert not units.head.systemctl("list-units", "--all", "--no-legend", alias)
+    units.head.systemctl("enable", service)
+
+    assert (units.state(service), units.pid(service)) == ("active", pid)
+
+
 def test_a_stopped_postfix_is_an_outage_on_a_head_that_was_silent(fresh):
     units, service = start(fresh(), "postfix")
     units.head.systemctl("enable", "systemd-pstore", "e2scrub_reap")  # One-shots that have not been active.

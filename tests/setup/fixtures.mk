@@ -69,8 +69,9 @@ build/daemons: | release-packages
 	    slurmctld squid tftpd-hpa tomcat10
 
 # Those of tests/services/daemons/packages.py.
-test-release test-rare: $(addprefix build/daemon-packages/,chrony isc-dhcp-server postfix apache2 tftpd-hpa)
-test-rare: $(addprefix build/daemon-packages/,atftpd cron kea-dhcp4-server memcached munge nginx openssh-server powerman \
+test-release test-rare test-against-release: $(addprefix build/daemon-packages/,chrony isc-dhcp-server postfix apache2 \
+    openssh-server tftpd-hpa)
+test-rare: $(addprefix build/daemon-packages/,atftpd cron kea-dhcp4-server memcached munge nginx powerman \
     prometheus-node-exporter rsync rsyslog slurmctld)
 build/daemon-packages/%: | release-packages
 	$(say) 'Fetching $*, for the comparison with systemctl'
