@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import http.client
 import json
 import os
@@ -138,7 +139,9 @@ class Head:
         """Return the processes of a unit, as PIDs of this machine."""
         try:
             text = (self._groups[0] / "payload/system.slice" / unit / "cgroup.procs").read_text()
-        except FileNotFoundError:
+        except OSError as err:
+            if err.errno not in (errno.ENOENT, errno.ENODEV):  # The cgroup was removed before or during the read.
+                raise
             return []
         return [int(word) for word in text.split()]
 
