@@ -17,7 +17,7 @@ from agent.base.jobs.loops import Loops
 from agent.base.text.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.failure_detector import JOIN_GRACE, FailureDetector
 from agent.heartbeat.losses import LossHistory
 from agent.heartbeat.message import HeartbeatMessage, decode
 from agent.heartbeat.planned_stops import PlannedStops
@@ -97,6 +97,12 @@ class Room:
         """Remove a member."""
         await self.store.commit(Delete(Kind.HEAD, uid))
         await self.registry.load()
+
+    async def retry_after(self, seconds: float) -> None:
+        """Move the clock, and wait for a whole attempt to connect."""
+        self.clock.move(seconds)
+        links = self.peers.links
+        await wait_for(lambda: self.peers.links > links + 1)
 
     def beats(self, uid: str) -> list[HeartbeatMessage]:
         """The heartbeats that a head received."""
@@ -223,11 +229,6 @@ async def test_a_long_outage_is_logged_once_and_so_is_its_end(room: Room) -> Non
 
 @pytest.mark.parametrize("plan", ["maintenance", "stop"])
 async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, plan: str) -> None:
-    async def retry_after(seconds: float) -> None:
-        room.clock.move(seconds)
-        links = room.peers.links
-        await wait_for(lambda: room.peers.links > links + 1)
-
     allowed = room.live.config.heads.evict_after
     with log_lines() as lines:
         room.peers.away[PEER] = "rebooting"
@@ -238,11 +239,30 @@ async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, pl
             until = rfc3339(room.clock.now() + timedelta(seconds=allowed))
             await room.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "maintenance": until}))
             await room.registry.load()
-        await retry_after(0)
-        await retry_after(allowed - 1)
-        await retry_after(2)
+        await room.retry_after(0)
+        await room.retry_after(allowed - 1)
+        await room.retry_after(2)
         assert output(lines) == []
-        await retry_after(room.live.config.heartbeat.timeout)
+        await room.retry_after(room.live.config.heartbeat.timeout)
+    assert output(lines) == [("Heartbeats do not reach a head", PEER)]
+
+
+@pytest.mark.parametrize("end", ["it is heard", "it is overdue"])
+async def test_a_head_that_joins_has_time_to_restart_its_agent(room: Room, end: str) -> None:
+    timeout = room.live.config.heartbeat.timeout
+    room.detector.tick()
+    with log_lines() as lines:
+        room.peers.away[PEER] = "its agent restarts"
+        await room.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "url": "https://peer:52390"}))
+        await room.registry.load()
+        await room.retry_after(0)
+        await room.retry_after(timeout + 1)
+        assert output(lines) == []
+        if end == "it is heard":
+            room.heartbeat.receive(HeartbeatMessage(head=PEER, boot="run", seq=1, heard={}, stopped={}))
+            await room.retry_after(timeout + 1)
+        else:
+            await room.retry_after(JOIN_GRACE - timeout)
     assert output(lines) == [("Heartbeats do not reach a head", PEER)]
 
 
