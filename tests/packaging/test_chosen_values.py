@@ -8,8 +8,8 @@ import pytest
 from tests.support.booted import packages
 from tests.support.booted.installing import answering, dpkg, platform, use_fips_host_key
 from tests.support.documents import ROOT
-from tests.support.heads.cluster import ETCD, ETCD_PORT
-from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT
+from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT, wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
@@ -27,6 +27,16 @@ def values_in_use(head):
     shown = json.loads(head.run("cw-headctl", "config", "show", "--json").stdout)
     assert shown["in_force"]
     return {one["key"]: one["value"] for one in shown["settings"] if one["key"] in ("uid", "ssh_key", "client_port")}
+
+
+def wait_for_etcd_restart(head, pid, *, is_upgraded):
+    """The releases differ in one setting of etcd, so a member restarts once. Returns its PID, or 0 without one."""
+    if pid != "0":
+        wait_for(lambda: head.show(ETCD, "MainPID") not in ("0", pid), "etcd's restart", 90)
+        wait_for(lambda: head.show(ETCD, "ActiveState") == "active", "etcd to run", 90)
+        assert ("snapshot-count" in head.path(f"{STATE}/etcd.yaml").read_text()) == is_upgraded
+        return head.show(ETCD, "MainPID")
+    return pid
 
 
 @pytest.mark.parametrize("head_is", ["a plain head", "a member whose file is replaced before the upgrade"])
@@ -49,6 +59,7 @@ def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
     written = head.path(CONFIG).read_text()
 
     dpkg(head, current, "--force-confold")
+    etcd = wait_for_etcd_restart(head, etcd, is_upgraded=True)
 
     assert head.path(CONFIG).read_text() == written
     assert head.run("stat", "-c", "%U %a", AUTO_CONFIG).stdout == "root 644\n"
@@ -57,9 +68,11 @@ def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
     assert values_in_use(head) == before
     assert not play(head)
     assert head.path(CONFIG).read_text() == SITE
+    assert head.show(ETCD, "MainPID") == etcd
 
     head.run("sh", "-c", re.search("cd /etc/.*", (ROOT / "docs/reference/older-releases.md").read_text())[0])
     dpkg(head, released, "--force-confold")
+    etcd = wait_for_etcd_restart(head, etcd, is_upgraded=False)
 
     assert answering(head) == "0.7.0"
     assert values_in_use(head) == before
