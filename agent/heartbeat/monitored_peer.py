@@ -73,6 +73,10 @@ class MonitoredPeer:
         """Its last heartbeat. Without any: its join, or the start of this agent."""
         return next(time for time in (self.last_heard, self.joined_at, self.watched_since) if time != NEVER)
 
+    def is_joining(self, now: float) -> bool:
+        """Return whether it has just joined, and still has time for its first heartbeat."""
+        return self.last_heard == NEVER and now < self.watched_since
+
     def reconsider_former_run(self, heartbeat: HeartbeatMessage, now: float, interval: float) -> None:
         """Accept a former run again if it goes on sending heartbeats. Those of a run that has ended come in one burst.
 

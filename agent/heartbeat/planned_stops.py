@@ -9,7 +9,7 @@ from agent.base.clock import Clock
 from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.losses import LossHistory
-from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
+from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.heartbeat.state_rules import is_restart_pending
 from agent.peers.head_status import HeadState
 
@@ -65,9 +65,8 @@ class PlannedStops:
         return self._find_downtime(uid, self._clock.now()) is not None
 
     def is_absence_planned(self, uid: str) -> bool:
-        """Return whether a head is in maintenance, or is not overdue after a stop, a restart or its join."""
-        is_starting = self._is_restarting(uid) or self._is_joining(uid)
-        return is_starting or self._detector.is_in_maintenance(uid) or self.find(uid) is not None
+        """Return whether a head is in maintenance, or has announced a stop or a restart that is not overdue."""
+        return self._detector.is_in_maintenance(uid) or self.find(uid) is not None or self._is_restarting(uid)
 
     def list_excused(self) -> set[str]:
         """Return the uids of the heads that are away as planned, or returning."""
@@ -88,11 +87,6 @@ class PlannedStops:
     def _is_restarting(self, uid: str) -> bool:
         peer = self._detector.peers.get(uid)
         return peer is not None and is_restart_pending(peer, self._clock.monotonic())
-
-    def _is_joining(self, uid: str) -> bool:
-        """A join restarts the head's agent, which has no connections yet to announce that."""
-        peer = self._detector.peers.get(uid)
-        return peer is not None and peer.last_heard == NEVER and self._clock.monotonic() < peer.watched_since
 
     def _find_last_stop(self, peer: MonitoredPeer) -> PlannedStop | None:
         if peer.stopped_at is None or peer.is_restarting:

@@ -11,7 +11,7 @@ from typing import NoReturn, Protocol
 import structlog
 
 from agent.base.clock import Clock
-from agent.base.errors import AgentError, Unavailable
+from agent.base.errors import AgentError, TimedOut, Unavailable
 from agent.base.histogram import Histogram
 from agent.base.jobs.loops import Loops, run_forever, seconds_until_next
 from agent.base.jobs.outage import Outage
@@ -184,7 +184,7 @@ class HeartbeatService:
             began, heartbeat = self._clock.monotonic(), self._live.config.heartbeat
             error, seconds_open = await self._run_connection(uid, outage)
             now = self._clock.monotonic()
-            if seconds_open > heartbeat.interval or self._is_absence_planned(uid) or self._is_down(uid):
+            if seconds_open > heartbeat.interval or self._is_expected(uid, error):
                 outage = Outage(now, _MAX_LOGGED_REASONS)
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY
@@ -198,6 +198,12 @@ class HeartbeatService:
                 await asyncio.sleep(delay * random.uniform(0.5, 1))
                 delay = min(2 * delay, MAX_RETRY_DELAY)
 
+    def _is_expected(self, uid: str, error: AgentError) -> bool:
+        """A join restarts the head's agent, while its socket lets the others wait. That explains no refusal."""
+        peer = self._detector.peers.get(uid)
+        is_joining = peer is not None and peer.is_joining(self._clock.monotonic())
+        return (is_joining and isinstance(error, TimedOut)) or self._is_absence_planned(uid) or self._is_down(uid)
+
     async def _run_connection(self, uid: str, outage: Outage) -> tuple[AgentError, float]:
         """Connect, and send heartbeats until the connection breaks. Returns the error, and how long it was open."""
         opened_at = None
@@ -206,7 +212,8 @@ class HeartbeatService:
                 opened_at = self._clock.monotonic()
                 error = await self._send_until_closed(uid, connection, outage)
         except AgentError as err:
-            error = Unavailable(err.reason, code=err.code)  # The traceback would keep the whole connection in memory.
+            kind = TimedOut if isinstance(err.__cause__, TimeoutError) else Unavailable
+            error = kind(err.reason, code=err.code)  # The traceback would keep the whole connection in memory.
         return error, self._clock.monotonic() - opened_at if opened_at is not None else 0.0
 
     async def _send_until_closed(self, uid: str, connection: HeartbeatConnection, outage: Outage) -> AgentError:

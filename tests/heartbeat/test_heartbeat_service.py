@@ -49,6 +49,7 @@ class CountingPeers(MemoryPeers):
         self.connections: dict[str, MemoryConnection] = {}
         self.stray = False
         """True if a connection ends with CancelledError."""
+        self.times_out = False
         self.links = 0
 
     @override
@@ -58,6 +59,8 @@ class CountingPeers(MemoryPeers):
         self.links += 1
         if self.stray:
             raise asyncio.CancelledError
+        if self.times_out:
+            raise Unavailable("no answer", code="unreachable") from TimeoutError()
         async with super().open_heartbeat(uid) as connection:
             self.connections[uid] = connection
             yield connection
@@ -252,7 +255,7 @@ async def test_a_head_that_joins_has_time_to_restart_its_agent(room: Room, end: 
     timeout = room.live.config.heartbeat.timeout
     room.detector.tick()
     with log_lines() as lines:
-        room.peers.away[PEER] = "its agent restarts"
+        room.peers.times_out = True
         await room.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "url": "https://peer:52390"}))
         await room.registry.load()
         await room.retry_after(0)
