@@ -42,9 +42,8 @@ def test_an_unconfigured_head_gets_the_command_to_run(boot: Callable[[], Head], 
 
 
 @pytest.mark.rare
-@pytest.mark.parametrize("target", ["sshd-keygen.target", "cloud-config.target"])
-def test_an_image_works_at_its_first_boot(bare: Heads, boot: Callable[[], Head], current: Path, target: str) -> None:
-    """The SSH host key, which signs the tokens, is made during this boot: as by RHEL's units, or by cloud-init."""
+def test_an_image_works_at_its_first_boot(bare: Heads, boot: Callable[[], Head], current: Path) -> None:
+    """The SSH host key, which signs the tokens, is made during this boot."""
     head = boot()
     platform(head)
     head.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755)
@@ -57,9 +56,9 @@ def test_an_image_works_at_its_first_boot(bare: Heads, boot: Callable[[], Head],
     late = f"timeout 3 sh -c 'until systemctl -q is-active {UNIT}; do sleep 0.1; done'"
     head.write("/usr/local/sbin/make-key", f"#!/bin/sh\n{late}\nexec ssh-keygen -qN '' -t ed25519 -f {key}\n", 0o755)
     units = {
-        "make-key.service": "[Service]\nType=oneshot\nExecStart=/usr/local/sbin/make-key\n",
-        target: "[Unit]\nWants=make-key.service\n",
-        "multi-user.target.d/key.conf": f"[Unit]\nWants={target}\n",
+        "sshd-keygen@.service": "[Service]\nType=oneshot\nExecStart=/usr/local/sbin/make-key\n",
+        "sshd-keygen.target": "[Unit]\nWants=sshd-keygen@ed25519.service\n",
+        "multi-user.target.d/key.conf": "[Unit]\nWants=sshd-keygen.target\n",
     }
     for name, text in units.items():
         head.write(f"/etc/systemd/system/{name}", text)

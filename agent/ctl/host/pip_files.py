@@ -26,6 +26,7 @@ PROGRAMS = {PREFIX / "bin/cw-headctl": "agent.ctl", PREFIX / f"sbin/{AGENT_UNIT}
 
 _MARK = "# Written by `cw-headctl setup` for an installation by pip. It overwrites changes.\n"
 """Later versions recognize the files by this line."""
+_DEBIAN_VERSION = Path("/etc/debian_version")
 _SHEBANG = "#!/bin/sh\n"
 _PACKAGED_DAEMON = f"/usr/libexec/{AGENT_UNIT}/{AGENT_UNIT}"
 
@@ -83,6 +84,8 @@ def _adapt_service(text: str, python: Path, package: Path) -> str:
         "# Without this, systemd would try every second to start an installation that was removed.\n"
         f"AssertPathExists={escape_specifiers(package / '__main__.py')}\n"
     )
+    if _DEBIAN_VERSION.exists():  # The unit says why.
+        text = text.replace("After=sshd.service\n", "")
     text = text.replace(_PACKAGED_DAEMON, start).replace("[Unit]\n", unit, 1)
     return text.replace("[Service]\n", f"[Service]\nSyslogIdentifier={AGENT_UNIT}\n", 1)
 

@@ -42,3 +42,11 @@ def test_the_command_passes_its_arguments_on(tmp_path):
     script = render(python, PACKAGE)[PREFIX / "bin/cw-headctl"]
 
     assert subprocess.check_output(["sh", "-c", script, "sh", "a  b"], text=True) == "-I -m agent.ctl a  b\n"
+
+
+@pytest.mark.parametrize("is_debian", [True, False])
+def test_the_agent_waits_for_sshd_by_no_alias(tmp_path, monkeypatch, is_debian):
+    monkeypatch.setattr("agent.ctl.host.pip_files._DEBIAN_VERSION", tmp_path if is_debian else tmp_path / "missing")
+    lines = render(PYTHON, PACKAGE)[UNITS / SERVICE_UNIT].splitlines()
+    awaited = " ".join(line.removeprefix("After=") for line in lines if line.startswith("After=")).split()
+    assert ("ssh.service" in awaited, "sshd.service" in awaited) == (True, not is_debian)
