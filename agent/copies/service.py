@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -10,7 +11,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.base.disks.disks import Disks
-from agent.base.errors import AgentError, Conflict, NotFound
+from agent.base.errors import Conflict, NotFound
 from agent.base.text.advice import Message, ctl
 from agent.config import LiveConfig
 from agent.copies.fetch.fetcher import CopyFailed, Fetcher
@@ -24,6 +25,7 @@ from agent.copies.local.named_files import NamedFile, filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.copies.wire import CopyAction, CopyState, FailureCause, FileProgress, Outcome
+from agent.files.disk.incoming_file import IncomingFile
 from agent.files.disk.stored_file import OpenFile
 from agent.files.file_store import FileStore
 from agent.files.trash.service import TrashService
@@ -230,7 +232,7 @@ class CopyService:
             return next(rates, self._live.config.files.fetch_rate)
 
         has_had = await self._checker.has_had(name)
-        fetched = await self._fetcher.fetch(file, current_rate, partial(self._make_way, copy))
+        fetched = await self._fetcher.fetch(file, current_rate, partial(self._install, copy))
         await self._checker.remember(file, fetched.status, fetched.checksum)
         if copy.state is CopyState.DAMAGED:
             action = CopyAction.REPAIRED
@@ -243,15 +245,9 @@ class CopyService:
             log.info("File fetched", filename=name, bytes=fetched.status.st_size, head_uid=fetched.source)
         return replace(await self._check(file, "changed"), action=action, source=fetched.source)
 
-    async def _make_way(self, copy: Copy) -> None:
-        """Move a damaged copy to the trash just before its replacement, if it is still the one that was read."""
-        try:
-            self.check_may_add()  # Again, because the configuration may have changed during the transfer.
-            if copy.state is CopyState.DAMAGED:
-                await self._own.move_to_trash(copy)
-        except AgentError as err:
-            cause = FailureCause.CHANGED if err.code == "changed" else FailureCause.STORE
-            raise CopyFailed(cause, err.message) from err
+    async def _install(self, copy: Copy, incoming: IncomingFile) -> os.stat_result:
+        self.check_may_add()  # Again, because the configuration may have changed during the transfer.
+        return await self._own.replace(copy, incoming)
 
 
 def log_failure(outcome: Outcome) -> None:

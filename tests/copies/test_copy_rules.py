@@ -69,7 +69,7 @@ class OneHead:
         self.checker = CopyChecker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
         state = JsonStateFile(DISKS, self._state / "replaced.json")
         self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
-        self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, live)
+        self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, None, live)
         self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, live, self.clock)
         self.service = CopyService(
             DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live

@@ -63,7 +63,7 @@ class _Transfer:
 
     file: NamedFile
     rate: Callable[[], int]
-    before_rename: Callable[[], Awaitable[None]]
+    install: Callable[[IncomingFile], Awaitable[os.stat_result]]
     progress: FileProgress
     senders: set[str | None] = field(default_factory=set)
     """The heads that have sent the bytes of the partial file. None stands for an earlier attempt."""
@@ -100,16 +100,16 @@ class Fetcher:
         self.results = Counter({"done": 0, "failed": 0})
 
     async def fetch(
-        self, file: NamedFile, rate: Callable[[], int], before_rename: Callable[[], Awaitable[None]]
+        self, file: NamedFile, rate: Callable[[], int], install: Callable[[IncomingFile], Awaitable[os.stat_result]]
     ) -> FetchedFile:
         """Fetch a file from the first head that can deliver. Raises CopyFailed, and Unavailable without the records.
 
-        `rate` returns the limit in bytes a second. `before_rename` is called once the checksum has matched.
+        `rate` returns the limit in bytes a second. `install` gives the file its name once the checksum has matched.
         """
         progress = FileProgress(file.filename, CopyStep.FETCH, total=file.size)
         self.running[file.filename] = progress
         try:
-            fetched = await self._try_all(_Transfer(file, rate, before_rename, progress))
+            fetched = await self._try_all(_Transfer(file, rate, install, progress))
         except CopyFailed:
             self.results["failed"] += 1
             raise
@@ -127,7 +127,7 @@ class Fetcher:
         except NoSpace as err:
             raise CopyFailed(FailureCause.NO_SPACE, err.message) from err
         except (Conflict, Unavailable) as err:
-            cause = FailureCause.CHANGED if err.code == "exists" else FailureCause.STORE
+            cause = FailureCause.CHANGED if err.code in ("changed", "exists") else FailureCause.STORE
             raise CopyFailed(cause, err.message) from err
         if fetched is None:
             raise CopyFailed(FailureCause.NO_SOURCE, _explain_no_source(reasons))
@@ -201,7 +201,7 @@ class Fetcher:
             raise _SourceFailed(err.reason) from err
 
     async def _receive(self, transfer: _Transfer, uid: str, checksum: Checksum, size: int) -> FetchedFile | None:
-        """Complete the partial file, and rename it. If its checksum is wrong, delete it and return None."""
+        """Complete the partial file, and install it. If its checksum is wrong, delete it and return None."""
         config = self._live.config.files
         filename = transfer.file.filename
         partial_name = self._partial_files.add(filename, checksum)
@@ -224,8 +224,7 @@ class Fetcher:
                 incoming.discard()
                 return None
             await self._check_still_named(transfer.file)
-            await transfer.before_rename()
-            status = await incoming.rename(filename)
+            status = await transfer.install(incoming)
             return FetchedFile(status, checksum, transfer.progress.source)
 
     async def _append(self, transfer: _Transfer, uid: str, incoming: IncomingFile, size: int) -> None:

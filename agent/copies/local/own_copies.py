@@ -18,11 +18,18 @@ from agent.copies.local.checker import CopyChecker, ReadMode
 from agent.copies.local.copy_state import Copy, FileStamp
 from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.copies.wire import CopyState
+from agent.files.disk.incoming_file import IncomingFile
+from agent.files.disk.leases import IN_USE
 from agent.files.disk.stored_file import OpenFile, open_stored_file
+from agent.files.file_entries import Obstacle
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.references.service import References
+from agent.files.trash.service import TrashService
 from agent.files.unused.exposed_files import explain_obstacle
+
+_RETRY_DELAYS = (0.05, 0.15, 0.4, 1.4)
+"""Seconds between the attempts to move a copy that is in use. A download or a check may be about to close it."""
 
 
 class OwnCopies:
@@ -37,6 +44,7 @@ class OwnCopies:
         catalog: FileCatalog,
         checker: CopyChecker,
         store: FileStore,
+        trash: TrashService,
         references: References,
         live: LiveConfig,
     ) -> None:
@@ -44,6 +52,7 @@ class OwnCopies:
         self._catalog = catalog
         self._checker = checker
         self._store = store
+        self._trash = trash
         self._references = references
         self._live = live
 
@@ -89,19 +98,23 @@ class OwnCopies:
         file = await self._catalog.find_with_checksum(filename)
         return file.checksums if file else await self.last_recorded(filename)
 
-    async def move_to_trash(self, copy: Copy) -> None:
-        """Move a damaged copy to the trash. Raises Conflict, with the code `changed` if it is not the judged file."""
-        for entry in await self._store.stat_files([copy.filename]):
-            if not entry.is_regular:
-                raise Conflict("it is a link, and a repair replaces only regular files")
-            if FileStamp(entry.inode, entry.size, entry.mtime, entry.ctime) != copy.stamp:
-                raise Conflict("it has changed since it was checked", code="changed")
-            await self._store.prepare_removal()
-            with caused_by(FileEventCause.REPAIR):
-                (obstacle,) = await self._store.move_to_trash([entry])
-            if obstacle:
+    async def replace(self, copy: Copy, incoming: IncomingFile) -> os.stat_result:
+        """Give a verified file the name of a missing or damaged copy. A damaged one goes to the trash.
+
+        Raises Conflict, with the code `changed` or `exists` if the name no longer leads to what was judged.
+        """
+        if copy.state is not CopyState.DAMAGED:
+            return await incoming.rename(copy.filename)
+        delays = list(_RETRY_DELAYS)
+        while True:
+            async with self._trash.restore_lock:
+                obstacle = await self._move_to_trash(copy)
+                if obstacle is None:
+                    return await incoming.rename(copy.filename)
+            if obstacle is not IN_USE or not delays:
                 reason = await explain_obstacle(self._references, copy.filename, obstacle)
                 raise Conflict(Message("the damaged copy {}", reason))
+            await asyncio.sleep(delays.pop(0))
 
     @asynccontextmanager
     async def open(self, reference: Mapping[str, Any]) -> AsyncIterator[OpenFile]:
@@ -130,6 +143,21 @@ class OwnCopies:
             finally:
                 if stored.failure:
                     await self._checker.remember_failure(file, FileStamp.of(stored.status), stored.failure)
+
+    async def _move_to_trash(self, copy: Copy) -> Obstacle | None:
+        """Return None if the name is free now. Raises Conflict if it leads to another file than the judged one."""
+        entries = await self._store.stat_files([copy.filename])
+        if not entries:
+            return None
+        (entry,) = entries
+        if not entry.is_regular:
+            raise Conflict("it is a link, and a repair replaces only regular files")
+        if FileStamp(entry.inode, entry.size, entry.mtime, entry.ctime) != copy.stamp:
+            raise Conflict("it has changed since it was checked", code="changed")
+        await self._store.prepare_removal()
+        with caused_by(FileEventCause.REPAIR):
+            (obstacle,) = await self._store.move_to_trash(entries)
+        return obstacle
 
     async def _describe(self, filename: str) -> NamedFile:
         """Return what the agent's own records say about a file. A download must not wait for the platform."""

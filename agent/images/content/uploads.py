@@ -17,6 +17,7 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
+from agent.copies.local.checker import ReadMode
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS
 from agent.copies.upload_names import NONCE_BYTES, upload_name
@@ -150,21 +151,23 @@ class UploadService:
         filename = recorded["filename"]
         if parse_checksum(recorded.get("chksum")) != upload.checksum:
             return _NameReuse.IMPOSSIBLE
-        copy = await self._copies.read(filename, "recorded")
+        with suppress(Conflict):
+            return await self._repair(filename, upload, "recorded")
+        # A fetch or the trash may have brought another copy since it was read.
+        with suppress(Conflict):
+            return await self._repair(filename, upload, "changed")
+        return _NameReuse.IMPOSSIBLE
+
+    async def _repair(self, filename: str, upload: _ReceivedFile, mode: ReadMode) -> _NameReuse:
+        """Check this head's copy, and replace it if it is missing or damaged. Raises as `OwnCopies.replace` does."""
+        copy = await self._copies.read(filename, mode)
         if copy.is_outside:
             return _NameReuse.IMPOSSIBLE
         if copy.state is CopyState.INTACT and copy.checksum == upload.checksum:
             return _NameReuse.COPY_INTACT
         if copy.state not in (CopyState.MISSING, CopyState.DAMAGED) or copy.file.checksum != upload.checksum:
             return _NameReuse.IMPOSSIBLE
-        try:
-            await self._copies.move_to_trash(copy)
-            status = await upload.file.rename(filename)
-        except Conflict:  # It is a link, or a fetch has just brought it.
-            copy = await self._copies.read(filename, "changed")
-            if copy.state is CopyState.INTACT:
-                return _NameReuse.COPY_INTACT
-            return _NameReuse.IMPOSSIBLE
+        status = await self._copies.replace(copy, upload.file)
         await self._copies.remember(filename, status, upload.checksum)
         log.info("File repaired by an upload", filename=filename, found=str(copy.state))
         return _NameReuse.COPY_REPAIRED

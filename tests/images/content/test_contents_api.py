@@ -64,7 +64,7 @@ async def serving(directory, database=None, authorizer=None):
         head.store = await stack.enter_async_context(database or SqliteStore.open(DISKS, directory / "agent.db"))
         head.dead = DeadUploadSweeper(DISKS, root, head.store, list_released)
         checker = CopyChecker(DISKS, root, MemoryState(), SystemClock())
-        copies = OwnCopies(DISKS, FileCatalog(head.store, root), checker, None, None, live)
+        copies = OwnCopies(DISKS, FileCatalog(head.store, root), checker, None, None, None, live)
         uploads = UploadService(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
         dates = ModificationDates(MemoryState(), SystemClock())
         routes = agent_routes(
