@@ -61,10 +61,8 @@ _RETRYABLE_MESSAGES = (
     "context deadline exceeded",
     "context canceled",
     "request cancelled",
-    "raft proposal dropped",  # The leader changes.
     "connection",
     "too many requests",
-    "missing content-type",  # The gateway says this while etcd stops.
 )
 
 
@@ -81,6 +79,14 @@ def parse_error(body: bytes) -> tuple[str, int]:
     return refusal.error or refusal.message or refusal.reason, code
 
 
+def is_member_failure(status: int, body: bytes) -> bool:
+    """Return whether an internal error comes from a layer below etcd, and so says nothing about the request.
+
+    gRPC fails like this while a member stops, in other words in each version. So does raft while the leader changes.
+    """
+    return status == 500 and not parse_error(body)[0].startswith(("etcdserver: ", "mvcc: "))
+
+
 def error_from_response(status: int, body: bytes) -> AgentError:
     """Return the error for a response whose HTTP status is not 200."""
     message, code = parse_error(body)
@@ -91,7 +97,8 @@ def error_from_response(status: int, body: bytes) -> AgentError:
         return RequestDenied(f"etcd refuses this head: {short}", sent=False)
     if any(part in message for part in _NOT_EXECUTED_MESSAGES):
         return RetryElsewhere(f"etcd answers: {short}", sent=False)
-    if code in _RETRYABLE_CODES or status in (502, 503, 504) or any(part in message for part in _RETRYABLE_MESSAGES):
+    is_retryable = code in _RETRYABLE_CODES or any(part in message for part in _RETRYABLE_MESSAGES)
+    if is_retryable or status in (502, 503, 504) or is_member_failure(status, body):
         return RetryElsewhere(f"etcd answers: {short}", sent=True)
     if "compacted" in message:
         return Compacted(f"etcd no longer has that revision: {short}")

@@ -46,7 +46,8 @@ def test_an_etcd_before_3_4_is_refused_with_the_needed_version() -> None:
     assert "install etcd 3.4 or newer" in error_from_response(404, b"404 page not found\n").reason
 
 
-HTTP_STATUS = {1: 408, 2: 500, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 9: 400, 11: 400, 14: 503, 15: 500, 16: 401}
+HTTP_STATUS = {1: 408, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 9: 400, 11: 400, 14: 503, 16: 401}
+"""The gateway's status for a gRPC code. The other codes below have 500."""
 ERRORS = [
     # The message, its gRPC codes in etcd 3.4 to 3.7, and our error.
     ("etcdserver: rpc not supported for learner", (14, 9), RetryElsewhere),
@@ -65,6 +66,10 @@ ERRORS = [
     ("etcdserver: too many requests", (2, 8), RetryElsewhere),
     ("raft proposal dropped", (2,), RetryElsewhere),
     ("raft: stopped", (2,), RetryElsewhere),
+    ("malformed header: missing HTTP content-type", (2,), RetryElsewhere),
+    ("server closed the stream without sending trailers", (13,), RetryElsewhere),
+    ("words that only a later gRPC has", (2, 13), RetryElsewhere),
+    ("mvcc: required revision has been compacted", (2,), Compacted),
     ("etcdserver: unhealthy cluster", (14,), Unavailable),
     ("etcdserver: mvcc: required revision has been compacted", (11,), Compacted),
     ("etcdserver: mvcc: database space exceeded", (8,), QuotaExceeded),
@@ -88,7 +93,11 @@ def test_error_is_the_same_in_every_version(message, codes, kind):
         since_3_6 = {"code": code, "message": message}
         in_stream = {"error": {"grpc_code": code, "message": message}}
         for body in ({**since_3_6, "error": message}, in_stream, since_3_6, {"error": since_3_6}):
-            assert type(error_from_response(HTTP_STATUS[code], json.dumps(body).encode())) is kind
+            assert type(error_from_response(HTTP_STATUS.get(code, 500), json.dumps(body).encode())) is kind
+
+
+def test_request_to_a_member_that_stops_may_have_been_executed():
+    assert error_from_response(500, b'{"code":13,"message":"server closed the stream without sending trailers"}').sent
 
 
 def test_request_that_a_learner_refuses_was_not_executed():

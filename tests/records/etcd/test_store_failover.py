@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -16,8 +17,9 @@ from agent.base.errors import Unavailable
 from agent.records.etcd.messages import RangeResponse, range_request
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
-from agent.records.record_store import Put
+from agent.records.record_store import ABSENT, Put
 from tests.support.etcd.members import Etcd, EtcdMember, etcd
+from tests.support.etcd.program import ETCD
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import eventually, wait_for
 
@@ -124,6 +126,38 @@ async def test_no_acknowledged_write_is_lost_if_the_leader_hangs(plain: Etcd) ->
             writer.is_done.set()
         kept = [record.uid for record in await store.list_records(Kind.IMAGE)]
     assert set(writer.written) <= set(kept)
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        pytest.param(ETCD, id="usual"),
+        pytest.param(Path("build/etcd-3.5"), id="3.5", marks=pytest.mark.fetched("etcd-3.5")),
+    ],
+)
+async def test_each_write_is_made_once_while_its_member_shuts_down(program, monkeypatch):
+    """Unlike a killed member, it still answers the requests in progress, with errors of its gRPC library."""
+    monkeypatch.setattr("tests.support.etcd.members.ETCD", program)
+
+    async def write(store, member):
+        written = []
+        while member.process is not None:
+            written.append(f"{len(written):032}")
+            await store.commit(Put(Kind.IMAGE, written[-1], {}, expect=ABSENT))
+        assert [record.uid for record in await store.list_records(Kind.IMAGE)] == written
+
+    with etcd(3, tls=True) as cluster:
+        for stop in range(20):
+            _, member, _ = await roles(cluster)
+            async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+                for number in range(8):
+                    store = await stack.enter_async_context(opened(cluster, member, A, f"/{stop}-{number}/"))
+                    group.create_task(write(store, member))
+                member.process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):  # The unit has the same limit.
+                    await asyncio.to_thread(member.process.wait, 5)
+                member.kill()
+            await asyncio.to_thread(cluster.start, member)
 
 
 async def test_watch_leaves_a_member_that_hangs(three: Etcd) -> None:
