@@ -70,19 +70,31 @@ def test_a_new_head_serves_the_backup_of_a_lost_one(fresh):
 
 
 def test_the_settings_keep_every_file_and_choose_the_address_and_the_log_level(fresh):
-    head = install(fresh())
+    head = fresh()
+    head.run("cw-headctl", "setup", "--store", head.store, "--yes")  # A tmpfs. On the overlay, min_age is a day.
     page = Page("faq.md")
-    settings = [page.file("keep = *"), "root = /srv/images\nmin_age = 1s", page.file("level = debug")]
-    head.run("sh", "-c", "cd /srv/images; mkdir d; echo x | tee a.iso > d/b.iso; chown -R --reference=. .")
-    head.write(CONFIG, "\n".join(settings).replace("10.1.0.10", head.address))
+    keep = page.file("keep = *")
+    others = f"root = {head.store}\nmin_age = 1s\n" + page.file("level = debug").replace("10.1.0.10", head.address)
+    head.run("sh", "-ec", f"cd {head.store}; mkdir d; echo x | tee a.iso > d/b.iso; chown -R clusterware-agent: *")
+    files = [head.path(f"{head.store}/{name}") for name in ("a.iso", "d/b.iso")]
+    head.write(CONFIG, f"{keep}\n{others}")
     follow(head, "cw-headctl setup")  # That takes longer than min_age.
 
     assert head.run("ss", "-Hltn", f"sport = {PORT}").stdout.split()[3::5] == [f"{head.address}:{PORT}"]
     for words in ("", "a.iso", "--recursive d", "--overrule d"):
         head.run("cw-headctl", "files", "rm", "--force", "--yes", *words.split(), check=False)
-    assert [head.path(f"/srv/images/{name}").exists() for name in ("a.iso", "d/b.iso")] == [True, True]
+    assert [file.exists() for file in files] == [True, True]
     assert head.run("journalctl", "-q", "-u", "clusterware-head-agent", "-p", "debug..debug").stdout
     assert measure_state(head) <= 2
+
+    head.write(CONFIG, f"[files]\n{others}")
+    follow(head, "cw-headctl setup")
+
+    def is_cleaned():
+        head.run("cw-headctl", "files", "rm", "--force", "--yes")
+        return not any(file.exists() for file in files)
+
+    wait_for(is_cleaned, "the same command to remove both files without the setting", SECONDS, 1)
 
 
 def test_a_crash_of_a_disabled_service_is_reported_and_left_to_its_manager(fresh):
