@@ -262,9 +262,10 @@ def test_a_path_that_the_sandbox_hides_is_a_problem_although_it_exists():
 
 
 async def test_an_agent_in_the_sandbox_says_that_it_hides_a_path(tmp_path):
-    live = LiveConfig(Config(files=FilesConfig(scan_also=("/var/tmp",))), Mode(etc=tmp_path / "etc"))
-    reader = HostTexts(HostFiles(DISKS, tmp_path / "etc", tmp_path / "store"), live)
-    (blocker,) = await reader.list_blockers((await reader.read()).unread_menus)
+    with tempfile.TemporaryDirectory(dir="/tmp") as hidden:
+        live = LiveConfig(Config(files=FilesConfig(scan_also=(hidden,))), Mode(etc=tmp_path / "etc"))
+        reader = HostTexts(HostFiles(DISKS, tmp_path / "etc", tmp_path / "store"), live)
+        (blocker,) = await reader.list_blockers((await reader.read()).unread_menus)
     assert "sandbox" in blocker.problem
 
 
