@@ -21,7 +21,7 @@ import pytest
 import pytest_asyncio
 
 from agent.base.checksums import Checksum
-from agent.copies.upload_names import upload_name
+from agent.files.upload_names import upload_name
 from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready, started
 from tests.support.ctl.running import Done, ctl
 from tests.support.ctl.terminal import at_terminal

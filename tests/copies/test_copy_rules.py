@@ -35,8 +35,8 @@ from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
 from agent.copies.service import CopyService
-from agent.copies.upload_names import upload_name
 from agent.copies.wire import CopyState, FailureCause, Outcome
+from agent.files.upload_names import upload_name
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put

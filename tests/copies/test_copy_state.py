@@ -17,7 +17,7 @@ from agent.copies.local.copy_state import (
     needs_reading,
 )
 from agent.copies.local.named_files import filenames_by_priority, list_named_files
-from agent.copies.upload_names import upload_name
+from agent.files.upload_names import upload_name
 from agent.records.record import Kind, Record
 
 GOOD, BAD, THIRD = (Checksum("sha256", digit * 64) for digit in "abc")

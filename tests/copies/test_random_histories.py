@@ -30,7 +30,7 @@ from hypothesis.stateful import (
 )
 
 from agent.copies.holders.surveyor import QUICK_TIMEOUT
-from agent.copies.upload_names import is_upload_name, is_uploaded
+from agent.files.upload_names import is_upload_name, is_uploaded
 from tests.copies.three_heads import StoreHead, three_heads
 
 pytestmark = pytest.mark.release

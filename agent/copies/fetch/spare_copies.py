@@ -14,10 +14,10 @@ from agent.base.errors import NotFound, Unavailable
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.named_files import NamedFile
-from agent.copies.upload_names import DIGITS, digits_in_name, is_uploaded
 from agent.copies.wire import SpareCopy
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_store import FileStore
+from agent.files.upload_names import DIGITS, digits_in_name, is_uploaded
 
 MAX_SPARES = 8
 """The most spare copies of a file that a head offers."""

@@ -9,9 +9,9 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from agent.base.checksums import Checksum, parse_checksum
-from agent.copies.upload_names import is_uploaded
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import StoredObject, Target, iter_links, label, targets_of
+from agent.files.upload_names import is_uploaded
 from agent.records.record import Kind
 
 # The lowest number is fetched and verified first.

@@ -20,11 +20,11 @@ from agent.config import LiveConfig
 from agent.copies.local.checker import ReadMode
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS
-from agent.copies.upload_names import NONCE_BYTES, upload_name
 from agent.copies.wire import CopyState
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import IncomingFile, receive_file
 from agent.files.file_entries import format_timestamp
+from agent.files.upload_names import NONCE_BYTES, upload_name
 from agent.images.content.dead_uploads import DeadUploadSweeper
 from agent.records.change_checks import name_conflict
 from agent.records.record import Record

@@ -16,10 +16,10 @@ from urllib.parse import quote
 from agent.base.checksums import parse_checksum
 from agent.base.text.formatting import join_some
 from agent.base.text.forms import normalize_uid
-from agent.copies.upload_names import contradicts_name
 from agent.files.file_kinds import declared_size
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links, label, targets_of
+from agent.files.upload_names import contradicts_name
 from agent.files.wire import FileReferrer, MissingFile
 from agent.images.references.links import parent_of
 from agent.images.validation.file_fields import FILE_FIELDS

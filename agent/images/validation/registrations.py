@@ -10,7 +10,7 @@ from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import join_some
 from agent.copies.local.copy_state import Copy
 from agent.copies.local.own_copies import OwnCopies
-from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded
+from agent.files.upload_names import contradicts_name, is_upload_name, is_uploaded
 from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Record
 from agent.records.record_schema import Body, RecordSchema, invalid_body

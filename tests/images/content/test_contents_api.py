@@ -22,8 +22,8 @@ from agent.config import Config, LiveConfig
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.own_copies import OwnCopies
-from agent.copies.upload_names import is_uploaded
 from agent.files.disk import upload_traces
+from agent.files.upload_names import is_uploaded
 from agent.images.content.dead_uploads import DeadUploadSweeper
 from agent.images.content.modification_dates import ModificationDates
 from agent.images.content.uploads import UploadService

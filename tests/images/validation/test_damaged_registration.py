@@ -11,7 +11,7 @@ import pytest
 
 from agent.base.checksums import Checksum
 from agent.base.errors import Conflict, InvalidValue
-from agent.copies.upload_names import NONCE_BYTES, upload_name
+from agent.files.upload_names import NONCE_BYTES, upload_name
 from agent.images.objects.schemas import IMAGES
 from agent.images.validation.registrations import RegistrationChecker
 

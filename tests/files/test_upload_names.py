@@ -3,8 +3,8 @@
 import pytest
 
 from agent.base.checksums import Checksum
-from agent.copies.upload_names import is_uploaded, upload_name
 from agent.files.unused_rules import unused_reason
+from agent.files.upload_names import is_uploaded, upload_name
 from agent.images.validation.file_fields import check_filename
 from agent.records.file_references import extract_names
 
