@@ -22,8 +22,18 @@ def upload_name(object_name: str, field: str, nonce: str, checksum: Checksum) ->
 
     The name needs no quoting in a URL, a shell or a kernel command line.
     """
+    return f"{name_prefix(object_name, field)}.{nonce}.{checksum.digits[:DIGITS]}"
+
+
+def name_prefix(object_name: str, field: str) -> str:
+    """Return how the names of the uploads to a field begin, such as `compute.content`."""
     label = re.sub(r"\W+", "-", object_name, flags=re.ASCII)[:_MAX_LABEL].strip("-") or "file"
-    return f"{label}.{field}.{nonce}.{checksum.digits[:DIGITS]}"
+    return f"{label}.{field}"
+
+
+def prefix_in_name(upload: str) -> str:
+    """Return the `name_prefix` with which an upload's name was made."""
+    return upload.rsplit(".", 2)[0]
 
 
 def is_uploaded(filename: object, chksum: object) -> bool:

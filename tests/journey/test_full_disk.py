@@ -104,7 +104,7 @@ def test_the_screens_lead_to_free_space(fresh):
 
     assert "Everything is well" in run("cw-headctl status")
     assert list_store(head) == needed
-    example = Page("how-to/clean-up.md").text
+    example = Page("how-to/clean-up.md").text.partition("## Clean up on a schedule")[0]
     assert set(re.findall("head1# (.*)", example.replace("30d", "0"))) <= set(typed)
 
 

@@ -29,7 +29,6 @@ from agent.files.unused.denied_files import DeniedFile, add_up_trees
 from agent.files.unused.exposed_files import LATER_FILES, add_undo, list_exposed, warn_of_exposed
 from agent.files.unused.finder import UnusedFileFinder, explain_protection
 from agent.files.unused.search_result import SearchResult
-from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile
 
 _MAX_SUBTREES = 10
@@ -73,7 +72,7 @@ class AccessAdviser:
                 granted.append(top)
         if granted:
             removable = await asyncio.to_thread(unneeded.difference, named.linked)
-            advice.append(await self._offer(named, granted, len(removable)))
+            advice.append(await self._offer(named, granted, removable))
         named.access = advice
 
     async def _select_safe_parents(
@@ -117,7 +116,7 @@ class AccessAdviser:
                 keepers[path] = f"may have a file that the agent does not see, and that `{pattern}` protects"
         return keepers
 
-    async def _offer(self, named: SearchResult, tops: Sequence[str], removable: int) -> KeptFile:
+    async def _offer(self, named: SearchResult, tops: Sequence[str], removable: Set[str]) -> KeptFile:
         """Return the command. It replaces those for the single directories that the agent may not read."""
         private = _withdraw_read_commands(named, tops)
         names = [escape_non_utf8(top) for top in tops]
@@ -131,7 +130,7 @@ class AccessAdviser:
             "`files restore` does not undo that, which matters for a root file system."
         )
         sentences.append(f"{LATER_FILES}.")
-        needs_force = safety_refusal(removable, named.scanned, named.referenced)
+        needs_force = await asyncio.to_thread(named.explain_suspicion, removable)
         sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
         grant, undo = await self._store.access_commands(tops)
         return KeptFile.of(names[0], add_undo(Message("{}: {}", " ".join(sentences), grant), undo))
