@@ -155,7 +155,7 @@ class BackupDirectory:
         """
         disk = read_disk_usage(self.path)
         reserve = int(free_share * disk.size)
-        if disk.free >= needed + reserve:
+        if not disk.size or disk.free >= needed + reserve:
             return []
         backups = self.list_backups()
         valid = next((backup for backup in backups if is_valid(self.path / backup.name)), None)

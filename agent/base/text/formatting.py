@@ -21,6 +21,13 @@ def format_bytes(size: float) -> str:
     return f"{size:.1f} TiB"
 
 
+def format_disk_space(used_percent: float, free: int) -> str:
+    """Return how full a disk is. Only one that reports no size has neither used nor free space."""
+    if not used_percent and not free:
+        return "no size reported"
+    return f"{used_percent:.0f} % used, {format_bytes(free)} free"
+
+
 def format_duration(seconds: float) -> str:
     """Format a duration in the largest unit that fits, for example `3 days`."""
     for unit, size in (("day", 86400), ("hour", 3600), ("minute", 60)):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sqlite3
+import sys
 import tempfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -156,11 +157,12 @@ def database_size(path: Path) -> int:
 
 
 def free_space(path: Path) -> int:
-    """Return the free bytes on the disk of the database, 0 if the disk cannot be read."""
+    """Return the free bytes on the disk of the database: 0 if it cannot be read, `sys.maxsize` without a limit."""
     try:
-        return read_disk_usage(path.parent).free
+        disk = read_disk_usage(path.parent)
     except OSError:
         return 0
+    return disk.free if disk.size else sys.maxsize
 
 
 def has_room(path: Path) -> bool:

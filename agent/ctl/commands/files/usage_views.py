@@ -33,11 +33,16 @@ def disk_usage(disk: DiskShares) -> Iterator[Block]:
         "trash": usage.trash,
     }
     uses: list[tuple[str, int | None, int]] = [(name, share.files, share.bytes) for name, share in shares.items()]
-    uses += [("other", None, usage.other), ("free", None, usage.free)]
-    rows = [(name, files, format_bytes(size), f"{size / max(usage.size, 1):.1%}") for name, files, size in uses]
+    if usage.size:
+        uses += [("other", None, usage.other), ("free", None, usage.free)]
+    rows = [
+        (name, files, format_bytes(size), f"{size / usage.size:.1%}" if usage.size else None)
+        for name, files, size in uses
+    ]
     yield Table(("use", "files", "size", "of disk"), rows)
     in_store = sum(share.bytes for share in shares.values())
-    yield f"The store has {format_bytes(in_store)} on a disk of {format_bytes(usage.size)}."
+    capacity = f"of {format_bytes(usage.size)}" if usage.size else "that reports no size"
+    yield f"The store has {format_bytes(in_store)} on a disk {capacity}."
     if usage.unused_images.files:
         yield _IMAGES_HINT
     if usage.unused_files.files:

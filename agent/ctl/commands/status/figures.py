@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from agent.base.text.advice import Message, Text, moment
-from agent.base.text.formatting import format_bytes
+from agent.base.text.formatting import format_bytes, format_disk_space
 from agent.ctl.display.formats import format_count, format_span
 from agent.doctor.wire import (
     BackupLine,
@@ -87,7 +87,7 @@ def format_store(store: StoreLine | None, *, with_age: bool = False) -> str | No
     """Format the use of the disk, and the last scan."""
     if not store:
         return None
-    text = f"{store.used:.0f} % used, {format_bytes(store.free)} free"
+    text = format_disk_space(store.used, store.free)
     if scan := store.scan:
         files = format_count(scan.files, "file")
         when = f"scan {format_span(scan.ago)} ago" if with_age else "last scan"
