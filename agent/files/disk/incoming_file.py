@@ -163,7 +163,7 @@ class IncomingFile:
     def _check_room(self, needed: int, promised: int = 0) -> None:
         disk = read_disk_usage(self._store.fd)  # XFS shows a project quota only for a directory.
         free, reserve = max(0, disk.free - promised), self._reserve.bytes_of(disk.size)
-        if disk.size and needed > free - reserve:  # Some file systems tell no size.
+        if disk.size and needed > free - reserve:
             raise NoSpace(
                 Message(
                     "the file does not fit: it needs {}, and {} has {} free, of which [files] reserve keeps {}. {}",
@@ -200,7 +200,7 @@ class IncomingFile:
             stack.callback(os.close, source := os.dup(directory))
             target, name = self._store.open_parent(check_path(filename), make=True)
             try:
-                move_own_file(temporary, source, name, target, self._close_file)
+                self._move(temporary, source, name, target)
             except FileExistsError:
                 raise Conflict(f"{filename} exists in the file store", code="exists") from None
             self._is_temporary = False
@@ -209,6 +209,20 @@ class IncomingFile:
             os.fsync(self._store.open_parent(filename)[0])
             filename = filename.rpartition("/")[0]
         return status
+
+    def _move(self, temporary: str, source: int, name: str, target: int) -> None:
+        """BeeGFS moves no open file to another directory. After its EBUSY, close the file and retry once."""
+        try:
+            move_own_file(temporary, source, name, target, self._close_file)
+        except OSError as err:
+            if err.errno != errno.EBUSY or self._fd < 0:
+                raise
+            written = os.fstat(self._fd)
+            self._close_file()  # This ends the lock. It may also set the times, so they cannot be compared.
+            found = os.stat(temporary, dir_fd=source, follow_symlinks=False)
+            if not os.path.samestat(found, written) or found.st_size != written.st_size:
+                raise Conflict(f"{self._temporary} has changed meanwhile", code="busy") from err
+            move_own_file(temporary, source, name, target)
 
     def _close_file(self) -> None:
         fd, self._fd = self._fd, -1

@@ -18,7 +18,7 @@ from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.ctl.running import ctl
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.machine.disks import DISKS
-from tests.support.machine.file_trees import present, write
+from tests.support.machine.file_trees import fill, present, write
 from tests.support.waiting import wait_for
 from tests.support.web.http import client
 
@@ -92,6 +92,28 @@ async def expire(filename: str) -> None:
             assert reader.read() == "second"
 
 
+async def drain_when_full() -> None:
+    """Remove a file each night. Each leaves after its week, although the full disk makes it share a slot."""
+    names = [f"night{night:02d}" for night in range(14)]
+    write(STORE, names, DATA[: 2**16])
+    with closing(LocalFileStore(DISKS, STORE)) as files:
+        setup = FilesSetup(files)
+        await files.prepare_removal()
+        ballast = fill(SERVER)
+        assert (await files.disk_usage()).percent > 99
+        for night in range(len(names) + 7):
+            assert not any(await files.move_to_trash(await files.stat_files(names[night : night + 1])))
+            await setup.service.trash.maintain()
+            trash = await files.list_trash()
+            assert [file.filename for file in trash] == names[max(0, night - 6) : night + 1], (night, trash)
+            if night == 6:
+                assert len({file.slot for file in trash}) < len(trash)
+            move_date(DAY)
+            setup.clock.move(DAY)
+        assert (await files.disk_usage()).free >= len(names) * 2**16
+        ballast.unlink()
+
+
 async def remove_and_restore(root: Path, filename: str) -> None:
     """Do so in a store that cannot tell whether the file is open."""
     with closing(LocalFileStore(DISKS, root)) as files:
@@ -142,6 +164,7 @@ async def main() -> None:
     await copy("copies/a.img")
     await expire("copies/a.img")
     assert present(STORE) == {uploaded, "old.iso", "former.img", "young.iso"}
+    await drain_when_full()
     await notice_each_other()
     await work_with_fewer_means()
 
