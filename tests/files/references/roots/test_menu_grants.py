@@ -21,6 +21,23 @@ OTHERS = (
     *("munge.key", "redhat/munge.key", "keys/id_rsa", ".git/a.cfg", "overlay/etc/sssd/sssd.conf"),
     *("node/etc/shadow", "node/usr/a.conf", "node/bin/sh", "node/boot/grub.cfg"),
 )
+BOOT_TEXTS = (
+    *("#!ipxe\nexit\n", "\ufeff#!ipxe\r\n", "chain --autofree nodes/${mac}\n", "imgexec gpu\n", "imgargs k a=b\n"),
+    *("LABEL gpu\n\tKERNEL vmlinuz\n", "label a\r\n  append root=live:a quiet\r\n", "\ufeffCONFIG gpu\r\n"),
+    *("Config menus/gpu menus/", "MENU INCLUDE gpu\n", "INCLUDE menus/gpu GPU nodes\n", "UI vesamenu.c32 gpu\n"),
+    *("DEFAULT vmlinuz root=a\n", "menuentry 'GPU' {\n", "IMAGE=a\n linuxefi /vmlinuz\n", "initrd16 a.img\n"),
+    *("source $prefix/gpu\n", "a=b\nif [ $a ]; then source (tftp)/a; fi\n", "configfile /a\n", "set image=gpu.img\n"),
+    "source /grub/gpu\n" + "# padding\n" * 100_000,
+)
+OTHER_TEXTS = (
+    "-----BEGIN PRIVATE KEY-----\nlinux/a+b=\n-----END PRIVATE KEY-----\n",
+    "#!/bin/sh\ncat <<END\nAPPEND password=a\nEND\n",
+    "source /opt/site/env\nexport TOKEN=a\n",
+    "hostname switch\nenable secret a\nflow exporter a\n source Loopback0\nboot system flash:/a.bin\n",
+    "config system admin\n set password ENC a/b==\nend\n",
+    *('include "/etc/rndc.key";\n', "chain input {\n", "kernel = a/b\n", "kernel.panic=1\n", "root:a:1::::::\n"),
+    *("Linux is on all nodes\n", "# APPEND a=b\n", "\0\n#!ipxe\nchain a\n", "\n" * 2**20, "#!ipxe\n" * 2**18),
+)
 NAMES = ("a", "a.cfg", "A.KS", "a.conf", "a.cfg.old", "grub.cfg-01", "grub", "system", "pxelinux.cfg", "user-data")
 
 
@@ -43,6 +60,12 @@ def test_keys_chroots_binaries_and_the_targets_of_links_stay_closed(tmp_path):
 
     goals = [top / name for name in (*MENUS, "links")]
     assert grant(top) == {path for goal in goals for path in (goal, *goal.parents) if top in path.parents}
+
+
+@pytest.mark.programs("setfacl")
+def test_a_text_of_any_name_is_opened_only_if_it_has_the_command_of_a_boot_loader(tmp_path):
+    texts = {put(tmp_path, f"tftp/{n}", text): text for n, text in enumerate((*BOOT_TEXTS, *OTHER_TEXTS))}
+    assert {texts[path][:99] for path in grant(tmp_path / "tftp")} == {text[:99] for text in BOOT_TEXTS}
 
 
 @pytest.mark.root
