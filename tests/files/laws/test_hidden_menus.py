@@ -16,6 +16,7 @@ from agent.config.system_files import AGENT_USER
 from tests.files.laws.site_head import site_head
 from tests.files.laws.sites import HEAD, MENU, Site, Word, paths, sites, words
 from tests.files.laws.test_laws import SITES, tries
+from tests.support.machine.disk_faults import covered
 from tests.support.machine.permissions import bound_by_modes, forbidden
 from tests.support.machine.store_files import put
 
@@ -128,11 +129,12 @@ def test_6_after_the_remedies_for_a_closed_root_a_cleanup_takes_the_same_files(t
     @given(
         site_and_file=sites_with_menu(),
         directories=st.lists(st.sampled_from(["pxelinux", "EFI", "our site", "x86"]), max_size=3),
-        name=st.sampled_from(["pxelinux.cfg/0A", "grub.cfg-01-aa", "boot.ipxe", "included", "linked"]),
+        name=st.sampled_from(["pxelinux.cfg/0A", "grub.cfg-01-aa", "boot.ipxe", "included", "linked", "chained"]),
     )
     @example(site_and_file=(PLAIN, ""), directories=["our site", "x86"], name="boot.ipxe")
     @example(site_and_file=(PLAIN, ""), directories=["menus", "x86"], name="included")
     @example(site_and_file=(PLAIN, ""), directories=["menus", "x86"], name="linked")
+    @example(site_and_file=(PLAIN, ""), directories=["menus"], name="chained")
     def check(site_and_file, directories, name):
         site, _ = site_and_file
         expected = head.first_search(site)
@@ -141,6 +143,8 @@ def test_6_after_the_remedies_for_a_closed_root_a_cleanup_takes_the_same_files(t
         menu = root.joinpath(*(part.replace(" ", "-") if name == "included" else part for part in directories), name)
         os.renames(head.menu, menu)
         put(root, "pxelinux.cfg/default", f"INCLUDE {menu.relative_to(root)}\n" if name == "included" else "PROMPT 0\n")
+        if name == "chained":
+            put(root, "boot.ipxe", "#!ipxe\nchain ${directory}/${hostname}\n")
         if name == "linked":
             (root / "pxelinux.cfg/0B").symlink_to(menu)
         key = put(root, "x86/munge.key", "secret\n")
@@ -162,5 +166,36 @@ def test_6_after_the_remedies_for_a_closed_root_a_cleanup_takes_the_same_files(t
 
     with bound_by_modes(), site_head(tmp_path) as head:
         root = head.menu.parents[1]
+        head.add_ballast()
+        check()
+
+
+@pytest.mark.root
+@pytest.mark.release
+def test_6_a_menu_on_a_mount_in_the_store_keeps_what_it_keeps_outside(tmp_path):
+    @tries(10)
+    @given(
+        site_and_file=sites_with_menu(),
+        root=st.sampled_from(["", "zz-tftp"]),
+        point=st.sampled_from(["zz-tftp", "zz-tftp/x86", "zz-tftp/x86/pxelinux.cfg"]),
+    )
+    def check(site_and_file, root, point):
+        site, _ = site_and_file
+        expected = head.first_search(site)
+        head.reset()
+        head.show(site)
+        menus.mkdir(parents=True)
+        try:
+            with (
+                covered(head.store / point, "-t", "tmpfs", "tank"),
+                head.configured(scan_also=(f"{head.store}/{root}",)),
+            ):
+                put(menus, "default", head.menu.read_text())
+                assert head.clean_up() <= expected
+        finally:
+            shutil.rmtree(head.store / "zz-tftp")
+
+    with site_head(tmp_path) as head:
+        menus = head.store / "zz-tftp/x86/pxelinux.cfg"
         head.add_ballast()
         check()

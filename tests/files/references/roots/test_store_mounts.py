@@ -1,0 +1,138 @@
+"""The scan enters no mount in the store. The menus there keep their files all the same."""
+
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+
+from agent.base.errors import Unavailable
+from agent.files.references.roots.host_listing import MAX_ENTRIES
+from tests.files.references.roots.test_host_texts import make_reader
+from tests.files.unused.test_unread_menus import arrange, assert_goes_on, assert_stops, head  # noqa: F401
+from tests.support.machine.disk_faults import covered, disconnected, unanswered
+from tests.support.machine.store_files import put
+
+pytestmark = pytest.mark.root
+
+_PRELUDE = """
+rm -r pxelinux.cfg; cd $STORE; binary live.img; LIVE='APPEND root=live:http://head/live.img'
+own() { mkdir -p "$1"; mount -t ${2:-tmpfs} -o mode=755 tank "$1"; }
+nas() { own "$1" ramfs; }
+bind() { mkdir -p "$1" "$2"; mount --${3:-bind} "$1" "$2"; }
+serve() { rmdir $TOP/srv/tftp; ln -s "$STORE/$1" $TOP/srv/tftp; }
+"""
+"""The agent takes ramfs for a network file system. `serve` makes a directory of the store the TFTP root."""
+MAIN_CASES = (
+    'own tftp; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'nas pxelinux.cfg; serve; text pxelinux.cfg/default "$LIVE"',
+    'own x; serve; text x/a/pxelinux.cfg/default "CONFIG menus/gpu"; text x/a/menus/gpu "$LIVE"',
+    "own a/grub; serve; mv live.img a/live; binary live; text a/grub/grub.cfg 'linux live'",
+    "bind a b; serve b; mv live.img a/live; text a/pxelinux.cfg/default 'KERNEL live'",
+    'nas tftp/site; serve tftp; text tftp/site/gpu "$LIVE"',
+    "own tftp; serve tftp; ln -s ../live.img tftp/vmlinuz",
+    'own ds; text ds/gpu "$LIVE"; ln -s $STORE/ds $TOP/srv/tftp/menus',
+)
+FURTHER_CASES = (
+    'nas tftp; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'nas ds; serve ds/tftp; text ds/tftp/any/name "$LIVE"',
+    'own ds; ln -s ds/tftp tftp; serve tftp; text ds/tftp/any/name "$LIVE"',
+    'ln -s $TOP/menus tftp; serve tftp; text $TOP/menus/gpu "$LIVE"',
+    'own tftp/pxelinux.cfg; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'nas a/b/EFI; serve; text a/b/EFI/BOOT/grub.cfg "$LIVE"',
+    'own x; nas x/a/pxelinux.cfg; serve; text x/a/pxelinux.cfg/default "$LIVE"',
+    'own x; own x/y; serve; text x/y/boot.ipxe "$LIVE"',
+    'bind $TOP/menus tftp; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'bind tftp tftp; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'bind menus pxelinux.cfg; serve; text menus/default "$LIVE"',
+    'own tftp; bind tftp $TOP/srv/tftp; text tftp/pxelinux.cfg/default "$LIVE"',
+    'own pxelinux.cfg; bind . $TOP/srv/tftp rbind; text pxelinux.cfg/default "$LIVE"',
+    'bind . $TOP/srv/tftp; own $TOP/srv/tftp/grub; text $TOP/srv/tftp/grub/grub.cfg "$LIVE"',
+    'own pxelinux.cfg; ln -s $STORE $TOP/srv/tftp/all; text pxelinux.cfg/default "$LIVE"',
+    'own ds; serve; ln -s ds/menus pxelinux.cfg; text ds/menus/default "$LIVE"',
+    'own ds; mkdir tftp; serve tftp; ln -s ../ds/menus tftp/pxelinux.cfg; text ds/menus/default "$LIVE"',
+    'own ds; ln -s ds/gpu gpu; ln -s $STORE/gpu $TOP/srv/tftp/boot.ipxe; text ds/gpu "$LIVE"',
+    'own pxelinux.cfg; serve; ln -s ../profiles/gpu pxelinux.cfg/0A; text profiles/gpu "$LIVE"',
+    "own pxelinux.cfg; serve; text pxelinux.cfg/default 'APPEND ks=http://head/n1'; text n1 \"$LIVE\"",
+    "own pxelinux.cfg; serve; mv live.img live; text pxelinux.cfg/live 'KERNEL live'",
+    "own a/b/grub; serve; mv live.img a/live; binary live; text a/b/grub/grub.cfg 'linux ../../live'",
+)
+
+
+@pytest.fixture
+def mount(head):  # noqa: F811
+    """Runs a script, and unmounts afterwards what it has mounted."""
+    yield lambda script: arrange(head, _PRELUDE + script)
+    points = subprocess.check_output(["findmnt", "-rno", "TARGET"], text=True).split()
+    for point in reversed(points):
+        if point.startswith(f"{head.directory}/"):
+            subprocess.run(["umount", "--lazy", point], check=False)  # It may have gone with its peer.
+
+
+@pytest.mark.parametrize(
+    "script", [*MAIN_CASES, *(pytest.param(script, marks=pytest.mark.release) for script in FURTHER_CASES)]
+)
+async def test_a_menu_on_a_mount_keeps_its_files(head, mount, script):  # noqa: F811
+    mount(script)
+    unused = await head.unused()
+    assert unused - ({"live"} if "binary live;" in script else set()) == {"old.img"}
+
+
+async def test_nothing_on_the_mount_is_removed(head, mount):  # noqa: F811
+    mount('own tftp; serve tftp; text tftp/pxelinux.cfg/default "$LIVE"; binary tftp/retired.img')
+    assert [file["filename"] for file in await head.data("DELETE", "/head/files/unused")] == ["old.img"]
+    await head.ask("POST", "/head/files/remove?force=1&overrule=1", {"filenames": ["tftp/retired.img"]})
+    assert (head.store / "tftp/retired.img").exists()
+
+
+@pytest.mark.parametrize(
+    ("script", "path"),
+    [
+        ("own tftp; serve tftp; private tftp/site.conf", "tftp/site.conf"),
+        ("own x; serve; closed x/a/pxelinux.cfg", "x/a/pxelinux.cfg"),
+        ("mkdir pxelinux.cfg; serve; fstab $STORE/pxelinux.cfg", "pxelinux.cfg"),
+        ("nas ds; ln -s $STORE/ds $TOP/srv/tftp/grub", "tftp/grub"),
+    ],
+)
+async def test_an_unread_menu_on_a_mount_stops_a_cleanup(head, mount, script, path):  # noqa: F811
+    mount(script)
+    await assert_stops(head, path)
+
+
+async def test_other_mounts_stop_nothing_and_keep_nothing(head, mount):  # noqa: F811
+    mount("""serve; ln -s . boot; ln -s . grub; own logs; text logs/a/notes http://head/old.img; closed logs/private
+        own overlay; text overlay/setup.cfg; private overlay/sssd.conf
+        mkdir -p node/{usr,etc,bin}; own node/boot; private node/boot/grub.cfg
+        own root; mkdir root/{usr,etc,bin}; private root/boot/grub.cfg
+        own .zfs/snapshot/monday; text .zfs/snapshot/monday/pxelinux.cfg/default http://head/old.img""")
+    for directory in ("usr", "etc", "bin"):
+        (head.store / "node" / directory / "file").touch()
+    head.set("files", keep=("node",))
+    await assert_goes_on(head)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    "way", ["ln -s $STORE/a/ds $TOP/srv/tftp/images", pytest.param("serve a", marks=pytest.mark.rare)]
+)
+async def test_a_large_mount_that_only_may_have_menus_stops_nothing(head, mount, way):  # noqa: F811
+    mount(f"own a/ds; {way}; cd a/ds; seq {MAX_ENTRIES + 1} | xargs touch")
+    await assert_goes_on(head)
+
+
+@pytest.mark.parametrize("fault", [pytest.param(unanswered, marks=pytest.mark.release), disconnected])
+async def test_a_broken_mount_fails_the_search_only_if_it_is_for_menus(tmp_path, fault):
+    store = tmp_path / "store"
+    put(store, "boot.ipxe")
+    for name in ("mirror", "bios/pxelinux.cfg", "ds"):
+        (store / name).mkdir(parents=True)
+    with ExitStack() as stack:
+        stack.enter_context(covered(store / "ds", "-t", "tmpfs", "tank"))
+        (store / "ds/home").mkdir()
+        put(store, "ds/setup.cfg")
+        for name in ("mirror", "ds/home"):
+            stack.enter_context(fault(store / name))
+        assert not (await make_reader(tmp_path, (str(store),)).read()).unread_menus
+        stack.enter_context(fault(store / "bios/pxelinux.cfg"))
+        for place in (store, store / "bios/pxelinux.cfg"):
+            with pytest.raises(Unavailable, match=r"pxelinux.cfg cannot be read: .*\[files\] scan_also and restart"):
+                await make_reader(tmp_path, (str(place),), timeout=1).read()
