@@ -102,7 +102,7 @@ async def test_other_mounts_stop_nothing_and_keep_nothing(head, mount):  # noqa:
     mount("""serve; ln -s . boot; ln -s . grub; own logs; text logs/a/notes http://head/old.img; closed logs/private
         own overlay; text overlay/setup.cfg; private overlay/sssd.conf
         mkdir -p node/{usr,etc,bin}; own node/boot; private node/boot/grub.cfg
-        own root; mkdir root/{usr,etc,bin}; private root/boot/grub.cfg
+        own root; mkdir root/{usr,etc,bin}; private root/etc/grub.cfg
         own .zfs/snapshot/monday; text .zfs/snapshot/monday/pxelinux.cfg/default http://head/old.img""")
     for directory in ("usr", "etc", "bin"):
         (head.store / "node" / directory / "file").touch()
@@ -127,9 +127,9 @@ async def test_a_broken_mount_fails_the_search_only_if_it_is_for_menus(tmp_path,
         (store / name).mkdir(parents=True)
     with ExitStack() as stack:
         stack.enter_context(covered(store / "ds", "-t", "tmpfs", "tank"))
-        (store / "ds/home").mkdir()
-        put(store, "ds/setup.cfg")
-        for name in ("mirror", "ds/home"):
+        put(store, "ds/project/setup.cfg")
+        for name in ("mirror", "ds/home", "ds/project/data"):
+            (store / name).mkdir(exist_ok=True)
             stack.enter_context(fault(store / name))
         assert not (await make_reader(tmp_path, (str(store),)).read()).unread_menus
         stack.enter_context(fault(store / "bios/pxelinux.cfg"))
