@@ -77,6 +77,15 @@ build/daemon-packages/%: | release-packages
 	$(say) 'Fetching $*, for the comparison with systemctl'
 	@tests/setup/fetch-repository $@ --no-install-recommends $*
 
+# Those of tests/support/heads/directory.py.
+test-release test-rare test-against-release: build/directory/nslcd
+test-rare: build/directory/sssd
+directory_nslcd = nslcd libnss-ldapd
+directory_sssd = sssd-ldap libnss-sss
+build/directory/%: | release-packages
+	$(say) 'Fetching slapd and $*, for users from a directory'
+	@tests/setup/fetch-repository $@ --no-install-recommends slapd ldap-utils $(directory_$*)
+
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'
 	@tests/setup/fetch-program $@ /usr/sbin chrony $(or_leave_out)
