@@ -97,5 +97,3 @@ def finish_work(timeout: float) -> None:
 
 JOURNAL_READER = Threads("journalctl", 2)
 """For calls that wait for journalctl."""
-USER_DATABASE = Threads("users")
-"""For the names of users and groups, which may come from a directory service."""

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import pwd
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
@@ -13,10 +10,10 @@ import structlog
 from aiohttp import web
 
 from agent.base.errors import AgentError
+from agent.base.host.accounts import USER_NAMES
 from agent.base.jobs.outage import RepeatedRefusals
 from agent.base.text.advice import Worded
 from agent.base.text.forms import YES
-from agent.base.threads import USER_DATABASE
 from agent.config import LiveConfig
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
@@ -28,7 +25,6 @@ from agent.web.router import Route, RouteAccess
 log = structlog.get_logger()
 
 DENIED_STATUSES = frozenset({401, 403})
-_USER_CACHE_SIZE = 256
 
 
 @dataclass(slots=True)
@@ -85,7 +81,6 @@ class RequestLogger:
     def __init__(self, live: LiveConfig) -> None:
         self._live = live
         self._refusals = RepeatedRefusals()
-        self._user_names = UserNames()
 
     def start(self, request: web.BaseRequest) -> RequestLog:
         """Begin a request. Until `set_caller`, its lines have only the client's address."""
@@ -103,7 +98,7 @@ class RequestLogger:
             await self._bind_caller(entry, caller, with_user_name=True)
 
     async def _bind_caller(self, entry: RequestLog, caller: Caller, *, with_user_name: bool) -> None:
-        user = await self._user_names.get(caller.uid) if with_user_name and caller.uid is not None else None
+        user = await USER_NAMES.get(caller.uid) if with_user_name and caller.uid is not None else None
         CALLER.set(_caller_fields(entry.request, caller, user))
 
     def log_response(self, entry: RequestLog, status: int) -> None:
@@ -199,34 +194,6 @@ def _is_routine(entry: RequestLog, error: AgentError) -> bool:
     """
     is_polled = entry.route is not None and entry.route.is_polled
     return error.code == "busy" or (is_polled and error.code == "unreachable")
-
-
-def _look_up_user_name(uid: int) -> str | None:
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except (KeyError, OSError):
-        return None
-
-
-class UserNames:
-    """Names of this machine's users. A look-up may be slow if the users are in a directory such as LDAP."""
-
-    def __init__(self, look_up: Callable[[int], str | None] = _look_up_user_name, timeout: float = 0.5) -> None:
-        """`timeout`: seconds that the first request of a user waits for the name."""
-        self._look_up = look_up
-        self._timeout = timeout
-        self._cache: dict[int, str | None] = {}
-
-    async def get(self, uid: int) -> str | None:
-        """Return the user's name. Returns None if there is none, or if the look-up takes too long."""
-        if uid not in self._cache:
-            if len(self._cache) >= _USER_CACHE_SIZE:
-                self._cache.clear()
-            self._cache[uid] = None  # Other requests of this user do not wait.
-            lookup = USER_DATABASE.run(self._look_up, uid)
-            lookup.add_done_callback(lambda done: self._cache.update({uid: done.result()}))
-            await asyncio.wait([lookup], timeout=self._timeout)
-        return self._cache.get(uid)
 
 
 def _peer_address(remote: str | None) -> str:

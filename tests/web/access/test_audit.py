@@ -6,7 +6,6 @@ import asyncio
 import os
 import pwd
 import socket
-import threading
 from collections.abc import AsyncIterator, MutableMapping
 from datetime import timedelta
 from pathlib import Path
@@ -22,7 +21,6 @@ from agent.log.journald import build_fields
 from agent.log.setup import CALLER
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.token_id import read_token_id
-from agent.web.access.request_log import UserNames
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead, connected_heads
@@ -30,7 +28,7 @@ from tests.support.fakes.cluster_members import OTHER
 from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
-from tests.support.waiting import eventually, wait_for
+from tests.support.waiting import wait_for
 from tests.support.web.http import client, served
 
 pytestmark = pytest.mark.release
@@ -253,27 +251,6 @@ async def test_an_answer_to_another_agent_is_no_warning_but_a_denial_is(heads: l
         assert (await first.agent.peers.request(second.uid, "GET", "/test/other-head?unknown=1")).status == 422
         assert await over_tls(second, "GET", "/test/other-head", "") == 403
     assert [line["log_level"] for line in lines if line["event"] == "Request refused"] == ["debug", "warning"]
-
-
-async def test_a_slow_user_directory_delays_only_one_request() -> None:
-    asked, answer = [], threading.Event()
-
-    def slow(uid: int) -> str:
-        asked.append(uid)
-        answer.wait(30)
-        return "late"
-
-    names = UserNames(slow, timeout=0.01)
-    try:
-        assert [await names.get(7), await names.get(7)] == [None, None]
-    finally:
-        answer.set()
-    await eventually(lambda: names.get(7), lambda name: name == "late")
-    assert asked == [7]
-
-
-async def test_an_unknown_uid_has_no_name() -> None:
-    assert await UserNames().get(4_000_000_000) is None
 
 
 def messages(lines: list[Line], event: str) -> list[str]:

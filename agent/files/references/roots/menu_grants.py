@@ -5,12 +5,12 @@ They set an ACL, because the group often belongs to a daemon, and others must no
 
 from __future__ import annotations
 
-import grp
 import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from agent.base.host.accounts import GROUP_NAMES
 from agent.base.text.advice import Command, command
 from agent.config.system_files import AGENT_USER
 from agent.files.references.match.menus import MENU_REGEX
@@ -70,8 +70,8 @@ def grant_menus_below(directory: Path) -> Command:
 
 def find_tftp_group(path: Path) -> str | None:
     """Return the group of a path, if it is that of a TFTP server, and the agent is not in it. Blocks."""
-    with suppress(OSError, KeyError):
-        group = grp.getgrgid(path.stat().st_gid)
-        if group.gr_name in _TFTP_GROUPS and group.gr_gid not in os.getgroups():
-            return group.gr_name
+    with suppress(OSError):
+        gid = path.stat().st_gid
+        if gid not in os.getgroups() and (name := GROUP_NAMES.get_blocking(gid)) in _TFTP_GROUPS:
+            return name
     return None
