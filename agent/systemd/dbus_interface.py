@@ -74,6 +74,9 @@ _SIGNALLED_PROPERTIES = {
 }
 """Interface -> the properties that are read from its PropertiesChanged signals."""
 
+WAIT_TARGETS = frozenset({"network-online.target", "time-sync.target"})
+"""The targets that a service delays until the network or the clock is ready (systemd.special(7))."""
+
 _STATE_PROPERTIES = ("ActiveState", "SubState", "Job")
 
 _FIELDS_OF_LOADED = (
@@ -81,6 +84,7 @@ _FIELDS_OF_LOADED = (
     "refuses_start",
     "refuses_stop",
     "remains_after_exit",
+    "only_waits",
     "is_init_script",
     "is_wanted",
 )

@@ -321,6 +321,19 @@ class SystemdProxy:
         )
         return bool(code == dbus_interface.CLD_EXITED and status == 0 and main_exit <= active_exit)
 
+    async def _only_waits(self, path: str) -> bool:
+        """Return whether a one-shot delays one of WAIT_TARGETS, and has nothing to stop or to reload.
+
+        The order alone is not enough: ifupdown's networking.service has it too, and its stop takes the network down.
+        """
+        if dbus_interface.WAIT_TARGETS.isdisjoint(await self.get(path, UNIT_INTERFACE, "Before")):
+            return False
+        controlled = await asyncio.gather(
+            self.get(path, UNIT_INTERFACE, "ConsistsOf"),
+            *(self.get(path, SERVICE_INTERFACE, name) for name in ("ExecStop", "ExecStopPost", "ExecReload")),
+        )
+        return not any(controlled)
+
     async def _read_generated_fields(self, path: str) -> dict[str, Any]:
         source, wanted_by, required_by = await asyncio.gather(
             *(self.get(path, UNIT_INTERFACE, name) for name in ("SourcePath", "WantedBy", "RequiredBy"))
@@ -345,6 +358,7 @@ class SystemdProxy:
         if kind == "oneshot":
             remains, became_active = await asyncio.gather(service("RemainAfterExit"), unit("ActiveEnterTimestamp"))
             fields |= {"remains_after_exit": remains, "was_active": bool(became_active)}
+            fields["only_waits"] = remains and await self._only_waits(path)
         if active_state in ACTIVE_STATES:
             freezer_state, reload_result = await asyncio.gather(unit("FreezerState"), service("ReloadResult"))
             fields |= {"freezer_state": freezer_state, "reload_result": reload_result}

@@ -52,8 +52,12 @@ def has_failed_result(unit: Unit) -> bool:
 
 
 def runs_to_completion(unit: Unit) -> bool:
-    """Return whether a unit may be inactive after its work. A one-shot that stays active, as postfix does, may not."""
-    return unit.type == ONE_SHOT and not (unit.remains_after_exit and unit.was_active)
+    """Return whether a unit may be inactive after its work. A one-shot that stays active, as postfix does, may not.
+
+    One that only waits may: systemd stops it with its daemon, and does not start it with that daemon.
+    """
+    stays_active = unit.remains_after_exit and unit.was_active
+    return unit.type == ONE_SHOT and (unit.only_waits or not stays_active)
 
 
 def has_lost_process(unit: Unit) -> bool:

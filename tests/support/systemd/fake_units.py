@@ -105,6 +105,7 @@ class FakeUnit:
                 "a(sbbsi)", [["ConditionPathExists", False, False, "/late", -1]] if self.skipped_at else []
             ),
             **{name: Variant("as", units.split()) for name, units in self.spec.dependencies.items()},
+            "Before": Variant("as", []),
             "Requisite": Variant("as", []),
             "Triggers": Variant("as", []),
             "StateChangeTimestampMonotonic": Variant("t", max(self.since.values(), default=0)),
