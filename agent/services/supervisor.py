@@ -325,6 +325,8 @@ class Supervisor:
                 result = await self.action_runner.run(action, name, timeout, replace=False)
         except AgentError:
             return  # the next `run_once` decides again
+        if result.result is ActionStatus.TIMEOUT:
+            self.restarter.on_timeout(name)
         # Programs wait for the result of each restart, also in a crash loop. The back-off keeps these lines rare.
         if result.result is ActionStatus.DONE:
             log.info("Unit started again", unit=name, took=result.took)

@@ -291,7 +291,7 @@ def to_agent_error(err: BusError, doing: str) -> AgentError:
         return NotFound(f"cannot {doing}: {err.message}")
     if word == "JobTypeNotApplicable":
         return Conflict(f"cannot {doing}: the unit does not support it", code="unsupported")
-    if err.name == NO_REPLY:
+    if err.name == NO_REPLY or word in ("Timeout", "TimedOut"):  # systemd passes on how its call to polkit ended.
         return TimedOut(f"cannot {doing}: systemd did not answer in time")
     if err.name == CLOSED or word in ("NameHasNoOwner", "ServiceUnknown", "Disconnected"):
         return Unavailable(f"cannot {doing}: systemd is not reachable over D-Bus")

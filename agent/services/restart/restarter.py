@@ -76,6 +76,10 @@ class Restarter:
         """Units whose restart has begun, until a job ends. A restart first resets the failure: if it gets no
         further, the unit looks as if somebody had stopped it. So does a unit that crashes just before the reset.
         A real stop is a job."""
+        self._uncounted: set[str] = set()
+        """Units whose restart has begun, and is not in `restart_counts` yet, because it may still be withdrawn."""
+        self._unanswered: set[str] = set()
+        """Units whose last restart was withdrawn. Further attempts log only their result."""
         self._wake_timer: asyncio.TimerHandle | None = None
         self.pauses = RestartPauses(live, clock, saved)
         self.dependency_failures = DependencyFailures(manager, saved)
@@ -118,6 +122,7 @@ class Restarter:
     def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
         """Handle the end of a job of systemd, whoever has asked for it."""
         self._stop_awaiting_job(name)
+        self._count_restart(name)
         self.dependency_failures.on_job_ended(name, result, unit)
         self.wake.set()
 
@@ -137,6 +142,8 @@ class Restarter:
     def on_restart_finished(self, name: str) -> None:
         """Handle the end of a restart."""
         self._restarting.discard(name)
+        if name in self._uncounted:
+            self._count_restart(name)
         if (unit := self._find(name)) is not None and unit.is_active:
             self._awaiting_job.discard(name)  # The restart may have been refused, and then no job follows.
         self.wake_within(DECISION_DELAY)
@@ -146,7 +153,8 @@ class Restarter:
         for by_unit in (self.restart_counts, self.decisions, self._down_since, self._restart_times):
             by_unit.pop(name, None)
         self.propagated_stops.forget(name)
-        self._awaiting_job.discard(name)
+        for names in (self._awaiting_job, self._uncounted, self._unanswered):
+            names.discard(name)
 
     def is_restarting(self, name: str) -> bool:
         """Return whether a restart of the unit is in progress."""
@@ -227,9 +235,29 @@ class Restarter:
         self._down_since[name] = now  # If this restart gets no further, the next back-off counts from here.
         recent = [at for at in self._restart_times.get(name, ()) if at + HOUR > now]
         self._restart_times[name] = [*recent, now]
-        offset = self._clock.now().timestamp() - now
+        self._save_restart_times(name)
+        self._uncounted.add(name)
+
+    def on_timeout(self, name: str) -> None:
+        """Withdraw a restart if systemd has given it no job, as while polkit hangs. It says nothing about the unit."""
+        unit = self._find(name)
+        if unit is None or unit.job_id or name not in self._awaiting_job:
+            return
+        self._uncounted.discard(name)
+        self._unanswered.add(name)
+        self._down_since[name] = self._clock.monotonic()
+        self._restart_times[name].pop()
+        self._save_restart_times(name)
+
+    def _count_restart(self, name: str) -> None:
+        self._unanswered.discard(name)
+        if name in self._uncounted:
+            self._uncounted.remove(name)
+            self.restart_counts.setdefault(name, RestartCount()).starts += 1
+
+    def _save_restart_times(self, name: str) -> None:
+        offset = self._clock.now().timestamp() - self._clock.monotonic()
         self._saved.state.restarts[name] = [at + offset for at in self._restart_times[name]]
-        self.restart_counts.setdefault(name, RestartCount()).starts += 1
 
     def cancel_timer(self) -> None:
         """Cancel the timer that sets `wake`."""
@@ -270,6 +298,8 @@ class Restarter:
         last = self.decisions.get(unit.name)
         self.decisions[unit.name] = decision
         if last is not None and (last.type, last.reason) == (decision.type, decision.reason):
+            return
+        if unit.name in self._unanswered and decision.type in (DecisionType.WAIT, DecisionType.RESTART):
             return
         if decision.type is DecisionType.LIMIT_REACHED:
             self.restart_counts.setdefault(unit.name, RestartCount()).limits_reached += 1

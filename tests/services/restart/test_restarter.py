@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
+from agent.base.errors import TimedOut
 from agent.base.jobs.loops import Loop, Loops
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import JobType
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
@@ -33,6 +35,8 @@ class Setting:
     supervisor: Supervisor
     clock: StillClock
     loop: Loop
+    live: LiveConfig
+    manager: SystemdUnitManager
 
     async def fail(self, name: str = ONE) -> None:
         """Start the unit, then kill it."""
@@ -65,10 +69,11 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     systemd.install(ONE, Spec(), "enabled")
     live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=2)))
     clock = StillClock()
-    supervisor = Supervisor(DISKS, SystemdUnitManager(DISKS, bus.address), live, loops := Loops(DISKS), clock)
+    manager = SystemdUnitManager(DISKS, bus.address)
+    supervisor = Supervisor(DISKS, manager, live, loops := Loops(DISKS), clock)
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
-    yield Setting(systemd, supervisor, clock, loops.all[0])
+    yield Setting(systemd, supervisor, clock, loops.all[0], live, manager)
     running.cancel()
     await asyncio.wait([running])
     await systemd.close()
@@ -221,3 +226,74 @@ async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None
     setting.supervisor.restarter.pauses.pause_head("")
     await setting.pass_time(1)
     await wait_for(lambda: setting.state() == "active")
+
+
+async def attempt_after(setting: Setting, seconds: float) -> None:
+    """Expect no attempt in the second before, and wait for the end of one."""
+    results = setting.supervisor.action_runner.result_counts
+    before = results.total()
+    await setting.pass_time(seconds - 1)
+    assert results.total() == before
+    await setting.pass_time(1)
+    await wait_for(lambda: results.total() == before + 1 and not setting.supervisor.restarter.is_restarting(ONE))
+
+
+async def test_attempts_use_up_no_limit_while_polkit_hangs(setting: Setting) -> None:
+    await setting.fail()
+    setting.systemd.polkit_error = "org.freedesktop.DBus.Error.NoReply"
+    with log_lines() as logs:
+        for _ in range(3):
+            setting.systemd.before["ResetFailedUnit"] = lambda: setting.clock.move(25)
+            await attempt_after(setting, 10)
+    events = [line["event"] for line in logs]
+    assert events.count("Unit could not be started again") == 3
+    assert events.count("Starting failed unit again") == 1
+    setting.systemd.polkit_error = ""
+    await attempt_after(setting, 10)
+    assert setting.state() == "active"
+    assert setting.supervisor.restarter.restart_counts[ONE].starts == 1
+
+    setting.systemd.kill(ONE)
+    await wait_for(lambda: setting.state() == "failed")
+    with log_lines() as logs:
+        await attempt_after(setting, 20)
+    assert "Starting failed unit again" in [line["event"] for line in logs]
+
+
+@pytest.mark.release
+async def test_a_start_that_times_out_with_a_job_counts(setting: Setting) -> None:
+    await setting.fail()
+    setting.live.config = Config(services=replace(setting.live.config.services, timeout=0.3))
+    may_start = asyncio.Event()
+    setting.systemd.programs[ONE] = lambda _: may_start.wait()  # As while it waits for another unit.
+    await attempt_after(setting, 10)
+    assert setting.supervisor.action_runner.result_counts == {(ServiceAction.START, ActionStatus.TIMEOUT): 1}
+    may_start.set()
+    await wait_for(lambda: setting.state() == "active")
+    setting.systemd.kill(ONE)
+    await wait_for(lambda: setting.state() == "failed")
+    await attempt_after(setting, 20)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "NoReply",
+        pytest.param("Timeout", marks=pytest.mark.release),
+        pytest.param("TimedOut", marks=pytest.mark.release),
+    ],
+)
+async def test_polkit_is_named_if_systemd_answers_other_calls(setting: Setting, error: str) -> None:
+    setting.systemd.polkit_error = f"org.freedesktop.DBus.Error.{error}"
+    for action in (ServiceAction.START, ServiceAction.STOP, ServiceAction.DISABLE):
+        result = await setting.supervisor.action_runner.run(action, ONE, 5)
+        assert result.result is ActionStatus.TIMEOUT
+        assert "polkit does not" in result.detail
+        assert "systemctl works for root" in result.detail
+
+
+@pytest.mark.release
+async def test_polkit_is_not_blamed_if_systemd_hangs(setting: Setting) -> None:
+    setting.systemd.hang()
+    with pytest.raises(TimedOut, match=f"cannot stop {ONE}: systemd did not answer in time"):
+        await setting.manager.run_job(JobType.STOP, ONE, 0.3)

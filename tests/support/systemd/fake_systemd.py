@@ -46,6 +46,8 @@ class FakeSystemd:
         """Unit -> its processes that no stop ends."""
         self.denied: set[tuple[str, str]] = set()
         """Pairs of method and unit that polkit refuses."""
+        self.polkit_error = ""
+        """While polkit hangs: the name of the error that systemd passes on after its own timeout."""
         self.deaf = False
         """If true, JobRemoved signals are lost."""
         self.delay = 0.0
@@ -335,6 +337,8 @@ class FakeSystemd:
         raise Refusal("org.freedesktop.DBus.Error.UnknownObject", f"Unknown object '{path}'.")
 
     def _permit(self, method: str, name: str) -> None:
+        if self.polkit_error:
+            raise Refusal(self.polkit_error, "Method call timed out")
         if (method, name) in self.denied:
             raise Refusal("org.freedesktop.DBus.Error.InteractiveAuthorizationRequired", "Authentication required.")
 
