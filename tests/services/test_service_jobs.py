@@ -13,6 +13,7 @@ from agent.base.errors import TimedOut
 from agent.base.jobs.loops import Loops
 from agent.base.jobs.monitor import JobFailed
 from agent.config import Config, LiveConfig, ServicesConfig
+from agent.services.restart.restarter import RestartCount
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock
@@ -133,7 +134,9 @@ async def test_a_restart_that_only_reset_the_failure_is_repeated_unless_somebody
         await machine.crash(TWO)  # The policy looks at ONE first.
         await machine.reaches(TWO, "active")
         await machine.reaches(ONE, "inactive" if is_stopped else "active")
-        assert supervisor.restarter.restart_counts[ONE].starts == (1 if is_stopped else 2)
+        await wait_for(lambda: not supervisor.restarter.is_restarting(ONE))
+        counted = supervisor.restarter.restart_counts.get(ONE, RestartCount()).starts
+        assert counted == (0 if is_stopped else 1)  # The first attempt got no job.
 
 
 async def test_a_service_that_is_stopped_during_the_last_decision_is_not_restarted(machine):
