@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import pwd
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from agent.base.text.advice import Message, command
 from agent.config.auto_file import AUTO_PATH
+from agent.config.lookups import Account, find_user, list_groups
 from agent.config.parser import CONFIG_PATH, ConfigError
 
 _SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
@@ -24,11 +24,9 @@ def sandbox_problem(path: Path) -> str | None:
     return None
 
 
-def closed_parent(path: Path, account: pwd.struct_passwd, *more_groups: int) -> Path | None:
+def closed_parent(path: Path, account: Account, *more_groups: int) -> Path | None:
     """Return the first directory above `path` that a user may not enter. Only root can call this."""
-    parents = path.resolve().parents
-    with _acting_as(account, *more_groups):
-        return next((above for above in reversed(parents) if not _has_access(above, os.X_OK)), None)
+    return _find_denied(dict.fromkeys(reversed(path.resolve().parents), os.X_OK), account, more_groups)
 
 
 def check_readable(path: Path, user: str) -> None:
@@ -36,40 +34,42 @@ def check_readable(path: Path, user: str) -> None:
 
     Does nothing if the caller is not root, if the user does not exist, and for any other file.
     """
-    try:
-        account = pwd.getpwnam(user)
-    except KeyError:
-        return
-    if os.geteuid() != 0 or path != CONFIG_PATH:
+    if os.geteuid() != 0 or path != CONFIG_PATH or (account := find_user(user)) is None:
         return
     for file in filter(Path.exists, (CONFIG_PATH, AUTO_PATH)):
         _check_file(file, account)
 
 
-def _check_file(path: Path, account: pwd.struct_passwd) -> None:
-    user = account.pw_name
+def _check_file(path: Path, account: Account) -> None:
+    user = account.name
     if problem := sandbox_problem(path):
         raise ConfigError(f"{path}: {problem}. Replace the link by a copy")
-    path, closed = path.resolve(), closed_parent(path, account)
-    with _acting_as(account):
-        if closed is None and _has_access(path, os.R_OK):
-            return
-    place, mode = (path, "g+r") if closed is None else (closed, "g+x")
-    run = command("chgrp", user, place, root=True).then(command("chmod", mode, place))
+    path = path.resolve()
+    place = closed_parent(path, account) or _find_denied({path: os.R_OK}, account)
+    if place is None:
+        return
+    run = command("chgrp", user, place, root=True).then(command("chmod", "g+r" if place == path else "g+x", place))
     raise ConfigError(Message("{} Run: {}", f"{path}: cannot be read by the user {user}.", run))
 
 
-def _has_access(path: Path, mode: int) -> bool:
-    return os.access(path, mode, effective_ids=True)
+def _find_denied(modes: Mapping[Path, int], account: Account, groups: Sequence[int] = ()) -> Path | None:
+    """Return the first path to which a user lacks the access. Raises LookupTimeout."""
+
+    def find(*more_groups: int) -> Path | None:
+        with _acting_as(account, [*groups, *more_groups]):
+            return next((path for path, mode in modes.items() if not os.access(path, mode, effective_ids=True)), None)
+
+    # The user's other groups seldom matter, and their look-up waits for a directory service.
+    return find() and find(*list_groups(account.name))
 
 
 @contextmanager
-def _acting_as(account: pwd.struct_passwd, *more_groups: int) -> Iterator[None]:
+def _acting_as(account: Account, more_groups: Sequence[int]) -> Iterator[None]:
     """Use the permissions of another user."""
     group, groups = os.getegid(), os.getgroups()
-    os.setgroups([*os.getgrouplist(account.pw_name, account.pw_gid), *more_groups])
-    os.setegid(account.pw_gid)
-    os.seteuid(account.pw_uid)
+    os.setgroups([account.gid, *more_groups])
+    os.setegid(account.gid)
+    os.seteuid(account.uid)
     try:
         yield
     finally:

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import fnmatch
-import grp
 import hashlib
 import os
 import re
@@ -23,10 +22,13 @@ from agent.base.host.names import SOCKET_UNIT as SOCKET_UNIT
 from agent.base.text.advice import Command, systemctl
 from agent.base.text.service_names import full_name
 from agent.config import Config
+from agent.config.lookups import find_group_name
 from agent.config.sections import EtcdConfig, StateConfig
 
 AGENT_USER = "clusterware-agent"
 """The name of the daemon's user and group."""
+ADMIN_GROUP = "clusterware-admin"
+"""The name of the operators' group."""
 
 POLKIT_RULE = Path("/etc/polkit-1/rules.d/60-clusterware-head-agent.rules")
 SERVICE_DROP_IN = Path(f"/etc/systemd/system/{AGENT_UNIT}.service.d/50-config.conf")
@@ -100,10 +102,12 @@ def find_outdated_files(config: Config) -> list[Path]:
     The agent may not read polkit's rules, so the service's drop-in has the digest of the rule. The list of allowed
     units has primary names, which are not known here. The findings of services cover it.
     """
+    from agent.base.host.accounts import GROUP_NAMES  # It needs asyncio, which would slow down cw-headctl.
+
     differences = find_differences(
         config,
         lambda path: path.read_text("utf-8"),
-        store_group_id(config.files.root),
+        store_group_id(config.files.root, GROUP_NAMES.get_blocking),
         boot_target=read_boot_target(config),
         normalize=without_allowed_units,
     )
@@ -161,6 +165,12 @@ def read_ssh_key_path() -> str | None:
     return found[1].replace("%%", "%") if found else None
 
 
+def read_store_group_id() -> int | None:
+    """Return the store's group that the drop-in gives the agent. Blocks."""
+    found = re.search(r"(?m)^SupplementaryGroups=(\d+)$", read_drop_ins()[SERVICE_UNIT] or "")
+    return int(found[1]) if found else None
+
+
 def read_peer_port() -> int:
     """Return the peer port with which the drop-in of etcd was written. Blocks."""
     found = re.search(r"(?m)^ExecReload=.* sport = :(\d+)$", read_drop_ins()[ETCD_UNIT] or "")
@@ -210,21 +220,23 @@ def restart_command(units: Iterable[str]) -> Command:
     return systemctl("restart", *sorted(set(units), reverse=True))
 
 
-def store_group_id(root: Path) -> int | None:
+def store_group_id(root: Path, find_name: Callable[[int], str | None] = find_group_name) -> int | None:
     """Return the number of the group that the agent needs for the file store. Never that of root, or its own.
 
     None if the group has no name: systemd then refuses its number too. Also None if the path is a symbolic link.
     Another user could create one to give the agent a group. For a store that is not mounted: the present group.
+    That group is not looked up again, because its directory service may be down. Raises what `find_name` raises.
     """
+    present = read_store_group_id()
     if find_missing_mount(root):
-        found = re.search(r"(?m)^SupplementaryGroups=(\d+)$", read_drop_ins()[SERVICE_UNIT] or "")
-        return int(found[1]) if found else None
+        return present
     try:
         status = root.lstat()
-        name = grp.getgrgid(status.st_gid).gr_name
-    except (OSError, KeyError):
+    except OSError:
         return None
-    return status.st_gid if stat.S_ISDIR(status.st_mode) and status.st_gid != 0 and name != AGENT_USER else None
+    if not stat.S_ISDIR(status.st_mode) or status.st_gid == 0:
+        return None
+    return status.st_gid if status.st_gid == present or find_name(status.st_gid) not in (None, AGENT_USER) else None
 
 
 def unit_pattern_regex(pattern: str) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import fnmatch
 import os
 import re
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -108,6 +110,23 @@ def test_the_agent_does_not_get_every_group(gid: int, tmp_path: Path) -> None:
     os.chown(tmp_path, -1, gid)
 
     assert "SupplementaryGroups" not in render(Config(), store_group_id(tmp_path))[SERVICE_DROP_IN]
+
+
+@pytest.mark.root
+def test_the_agent_keeps_a_group_without_a_name_while_the_store_has_it(tmp_path: Path) -> None:
+    """Its directory service may be down."""
+    units = SERVICE_DROP_IN.parents[1]
+    drop_in = tmp_path / SERVICE_DROP_IN.relative_to(units)
+    drop_in.parent.mkdir()
+    drop_in.write_text(render(Config(), 2_000_000_001)[SERVICE_DROP_IN])
+    os.chown(tmp_path, -1, 2_000_000_001)
+    os.chown(drop_in.parent, -1, 2_000_000_002)
+    code = "from agent.config.system_files import *; d = SERVICE_DROP_IN; print(*map(store_group_id, d.parents[:2]))"
+    script = f'mount --no-mtab --bind "$0" {units}; exec "$@"'
+
+    argv = ["unshare", "--mount", "sh", "-ec", script, str(tmp_path), sys.executable, "-c", code]
+
+    assert subprocess.check_output(argv, text=True) == "None 2000000001\n"
 
 
 @pytest.mark.uid0

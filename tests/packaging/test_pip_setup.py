@@ -9,6 +9,7 @@ import pytest
 
 from tests.packaging import wheels
 from tests.support.booted import installing
+from tests.support.heads import directory
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
@@ -192,3 +193,18 @@ def test_the_package_takes_over(head, current):
     assert_supervises(head)
     setup(head)
     assert head.api("GET", "/head/peerurl").data["uid"] == uid
+
+
+@pytest.mark.fetched("directory/nslcd")
+def test_setup_takes_the_number_of_the_operators_from_a_directory_that_answers(head):
+    ldap = directory.install(head)
+    ldap.add_group("clusterware-admin", 70600)
+    install(head)
+
+    with ldap.hung():
+        refusal(head, "did not answer the look-up of the group clusterware-admin")
+        assert "clusterware" not in head.path("/etc/group").read_text()
+
+    setup(head)
+    assert "\nclusterware-admin:x:70600:\n" in head.path("/etc/group").read_text()
+    assert not findings(head, "groups")

@@ -11,6 +11,7 @@ from agent.base.text.service_names import find_known_aliases
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.auto_file import AutoValues
 from agent.config.etcd_ports import check_port_changes
+from agent.config.lookups import LookupTimeout
 from agent.ctl.display.errors import CliError, ExitStatus
 
 
@@ -42,8 +43,11 @@ def format_warnings(config: Config) -> list[Text]:
 
 
 def find_differences(config: Config) -> dict[Path, str | None]:
-    """Return the files that do not match the configuration, with their present text."""
-    group = system_files.store_group_id(config.files.root)
+    """Return the files that do not match the configuration, with their present text. Raises CliError."""
+    try:
+        group = system_files.store_group_id(config.files.root)
+    except LookupTimeout as err:
+        raise CliError(err.message) from None
     return system_files.find_differences(config, Path.read_text, group, primary_unit_names(config))
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
-import pwd
+from contextlib import suppress
 from typing import Any
 
+from agent.config.lookups import LookupTimeout, find_user
 from agent.config.system_files import SERVICE_UNIT
 from agent.log import journald
 
@@ -28,10 +29,9 @@ class CommandJournal:
 
     def _send(self, event: str, level: str, fields: dict[str, Any]) -> None:
         uid = os.getuid()
-        try:
-            user = pwd.getpwuid(uid).pw_name
-        except KeyError:
-            user = str(uid)
+        user = str(uid)
+        with suppress(LookupTimeout):
+            user = account.name if (account := find_user(uid)) else user
         # With OBJECT_SYSTEMD_UNIT, `journalctl -u` shows root's lines among the agent's (systemd.journal-fields(7)).
         fields |= {"object_systemd_unit": SERVICE_UNIT, "local_uid": uid, "local_user": user}
         journald.send(journald.build_fields(event, level, fields, SYSLOG_IDENTIFIER), self._socket_path)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import grp
 import os
 import shutil
 import subprocess
@@ -20,6 +19,7 @@ from agent.base.text.advice import Command, Message, Text
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.auto_file import SSH_KEY
 from agent.config.etcd_ports import check_port_changes
+from agent.config.lookups import LookupTimeout, find_group_name
 from agent.config.system_files import AGENT_USER, ETCD_UNIT, SERVICE_UNIT, is_booted
 from agent.ctl.display.errors import CliError
 from agent.ctl.host import (
@@ -30,6 +30,7 @@ from agent.ctl.host import (
     selinux_advice,
     start_steps,
     storage_directories,
+    unit_groups,
 )
 from agent.ctl.host.silent_disks import check_disks, list_unfinished
 from agent.doctor.disk_findings import silent_disk
@@ -127,14 +128,17 @@ def _check_units(config_error: Text | None, socket: str, config: Config | None) 
         return host_findings.systemctl_unavailable()
     is_active = units.get(SERVICE_UNIT, {}).get("ActiveState") == "active"
     errors = [] if is_active else _read_journal_errors(host_findings.failed_unit(units))
-    findings = host_findings.check_service(units, config_error, errors, _examine_start(units.get(SERVICE_UNIT, {})))
+    (of_agent,) = host_findings.check_service(units, config_error, errors, _examine_start(units.get(SERVICE_UNIT, {})))
+    is_installed = units.get(SERVICE_UNIT, {}).get("LoadState") == "loaded"
+    findings = unit_groups.explain_failed_start(of_agent, units, unit_groups.check_groups() if is_installed else [])
     # systemd also remembers the failure of an etcd that this head no longer needs.
     needs_etcd = config is not None and os.path.exists(config.state.directory / "etcd.yaml")
     if needs_etcd and (failure := _examine_start(units.get(ETCD_UNIT, {}))):
         findings.append(host_findings.failed_etcd_start(failure))
     findings += host_findings.check_unit_files(units)
     if is_active:  # Otherwise the start of the service also starts the socket.
-        findings += host_findings.check_socket(units, _socket_permissions(socket), socket)
+        with suppress(LookupTimeout):  # The check of the groups reports it.
+            findings += host_findings.check_socket(units, _socket_permissions(socket), socket)
     return findings + host_findings.check_dependencies(
         units, runs_etcd=config is not None and not config.etcd.endpoints
     )
@@ -162,6 +166,8 @@ def _load_config(path: str) -> tuple[Config | None, Text | None]:
         check_readable(Path(path), AGENT_USER)
         check_port_changes(config, Path(path))
         return config, None
+    except LookupTimeout:  # The check of the groups reports it.
+        return None, None
     except ConfigError as err:
         if err.is_denied and os.geteuid() != 0:
             return None, None
@@ -203,10 +209,7 @@ def _socket_permissions(path: str) -> tuple[int, str] | None:
         status = os.stat(path)
     except OSError:
         return None
-    try:
-        return status.st_mode & 0o777, grp.getgrgid(status.st_gid).gr_name
-    except KeyError:
-        return status.st_mode & 0o777, str(status.st_gid)
+    return status.st_mode & 0o777, find_group_name(status.st_gid) or str(status.st_gid)
 
 
 def ssh_key_problem(path: Path) -> str | None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from agent.base.disks.mounts import MissingMount
 from agent.base.text.advice import Command, Message, Part, Text, command, ctl, systemctl
-from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
+from agent.config.system_files import ADMIN_GROUP, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.host.start_steps import StartFailure, describe_failure, recommend_remedy
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration, unusable_ssh_key
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, reword, warning
@@ -33,7 +33,6 @@ _START = systemctl("start", SOCKET_UNIT, SERVICE_UNIT)
 _RESTART = systemctl("restart", SERVICE_UNIT)
 _SETUP = ctl("setup", root=True)
 _EX_CONFIG = "78"
-_ADMIN_GROUP = "clusterware-admin"
 
 UnitProperties = Mapping[str, Mapping[str, str]]
 """The properties of `systemctl show`, by unit."""
@@ -181,10 +180,10 @@ def check_socket(units: UnitProperties, permissions: tuple[int, str] | None, pat
         return [failed("socket", SOCKET_UNIT, "it does not listen", todo, cause="socket-closed", command=fix)]
     if permissions is None:
         return [failed("socket", path, "it does not exist", todo, cause="socket-missing", command=fix)]
-    if permissions == (0o660, _ADMIN_GROUP):
-        return [ok("socket", path, f"open to root and the group {_ADMIN_GROUP}")]
+    if permissions == (0o660, ADMIN_GROUP):
+        return [ok("socket", path, f"open to root and the group {ADMIN_GROUP}")]
     mode, group = permissions
-    detail = f"its mode is {mode:04o} and its group {group}, not 0660 and {_ADMIN_GROUP}"
+    detail = f"its mode is {mode:04o} and its group {group}, not 0660 and {ADMIN_GROUP}"
     finding = failed if mode & 0o007 else warning
     return [finding("socket", path, detail, todo, cause="socket-permissions", command=fix)]
 

@@ -20,14 +20,16 @@ from agent.config.auto_file import AUTO_BACKUP
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
-from agent.ctl.host import pip_files
+from agent.ctl.host import pip_files, unit_groups
 
 _RESERVE_PORTS = ("/usr/lib/systemd/systemd-sysctl", "--prefix=/net/ipv4/ip_local_reserved_ports")
 
 
-def create_accounts() -> None:
-    """Make the agent's user and the groups, if they are missing. Raises CliError."""
+def create_accounts() -> list[str]:
+    """Make the agent's user and the groups, if they are missing. Returns lines to print. Raises CliError."""
+    done = unit_groups.make_admin_group_local()  # First: after a look-up that hangs, sysusers would choose a number.
     _run("systemd-sysusers", str(DATA / f"{AGENT_UNIT}.sysusers"))
+    return done
 
 
 def find_python() -> Path:

@@ -39,14 +39,14 @@ _MOUNTS = ("ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths", 
 CREDENTIALS = StartStep(
     "CREDENTIALS", ("LoadCredential",), "must be a readable file below 1 MiB, but base.ini may be absent"
 )
-_GROUP = StartStep("GROUP")
+GROUP = StartStep("GROUP")
 _USER = StartStep("USER")
 _SPAWN = StartStep("spawn", ("EnvironmentFile",), "must be a file that root can read")
 _STEPS = {
     200: StartStep("CHDIR", ("WorkingDirectory",), "must be a directory that the unit's user can enter"),
     203: StartStep("EXEC", ("ExecStart", "ExecStartPre"), "must be a program that the unit's user can run"),
     209: StartStep("STDOUT", ("StandardOutput",), "must be a file that root can write"),
-    216: _GROUP,
+    216: GROUP,
     217: _USER,
     222: StartStep("STDERR", ("StandardError",), "must be a file that root can write"),
     226: StartStep("NAMESPACE", _MOUNTS, "must be reachable for root"),
@@ -122,7 +122,7 @@ def recommend_remedy(failure: StartFailure) -> Message:
     if failure.files:
         show = command("ls", "-ldLZ", *failure.files, root=True)
         steps.append(Message("Each path {}. Check that with `{}`", failure.step.requirement, show))
-    if failure.step in (_USER, _GROUP):
+    if failure.step in (_USER, GROUP):
         create = command("systemd-sysusers", root=True)
         steps.append("The unit's user and groups must be in /etc/passwd and /etc/group, or in a directory service")
         steps.append(Message("To create the agent's own, run `{}`", create))

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import errno
-import grp
 import os
-import pwd
 import re
 import stat
 from pathlib import Path
@@ -16,10 +14,12 @@ from agent.base.text.formatting import join_some
 from agent.boot.layout import list_directory
 from agent.config import Config, StateConfig
 from agent.config.auto_file import HEAD_UID
+from agent.config.lookups import Account, LookupTimeout, find_group_id, find_group_name, find_user
 from agent.config.read_permission import closed_parent, sandbox_problem
 from agent.config.saved_uid import saved_uid
-from agent.config.system_files import AGENT_USER
+from agent.config.system_files import AGENT_USER, read_store_group_id
 from agent.ctl.display.errors import CliError
+from agent.ctl.host.unit_groups import advise_on_unnamed_group
 
 _STORE_MODE = 0o2775
 """The group can write, and new files belong to the group."""
@@ -33,17 +33,19 @@ def create_directories(config: Config) -> list[str]:
     An existing store is changed only if it is empty, such as a disk that has just been mounted. Nothing is
     changed below the mount point of a file system that is not mounted.
     """
-    user = pwd.getpwnam(AGENT_USER)
-    group = grp.getgrnam(AGENT_USER)
+    user = find_user(AGENT_USER)
+    group = find_group_id(AGENT_USER)
+    if user is None or group is None:
+        raise LookupError(f"there is no {'group' if user else 'user'} {AGENT_USER}")
     done = []
     root = config.files.root
     is_mounted = find_missing_mount(root) is None
     if is_mounted and not os.path.lexists(root):
-        _create_directory(root, _STORE_MODE, 0, group.gr_gid)
+        _create_directory(root, _STORE_MODE, 0, group)
         done.append(f"Made {root}, for root and the group {AGENT_USER}")
     elif is_mounted and _find_store_problems(config) and _is_unused(root):
         root = root.resolve()
-        os.chown(root, 0, group.gr_gid)
+        os.chown(root, 0, group)
         root.chmod(_STORE_MODE)
         done.append(f"Gave {root}, which is empty, to root and the group {AGENT_USER}")
     state = config.state.directory
@@ -52,21 +54,21 @@ def create_directories(config: Config) -> list[str]:
         if saved_uid(default) == config.head.uid:
             todo = Message("Stop the agent and its etcd, then run: {}", command("cp", "-a", default, state, root=True))
             raise CliError(Message("{}: this head's keys and records are not there. {}", state, todo))
-        _create_directory(state, 0o700, user.pw_uid, user.pw_gid)
+        _create_directory(state, 0o700, user.uid, user.gid)
         done.append(f"Made {state}, for the agent alone")
     if (boot := config.boot_directory) and not (sandbox_problem(boot) or find_missing_mount(boot)):
         done += _prepare_boot_directory(boot, root, user)
     return done
 
 
-def _prepare_boot_directory(boot: Path, store: Path, user: pwd.struct_passwd) -> list[str]:
+def _prepare_boot_directory(boot: Path, store: Path, user: Account) -> list[str]:
     """Let the agent write the sets, and let every user follow their links: the web server's user is not known."""
     done = []
     if not os.path.lexists(boot):
-        _create_directory(boot, 0o755, user.pw_uid, user.pw_gid)
+        _create_directory(boot, 0o755, user.uid, user.gid)
         done.append(f"Made {boot}, for the agent to write and for all to read")
     elif boot.exists() and _is_unused(boot):
-        os.chown(boot, user.pw_uid, user.pw_gid)
+        os.chown(boot, user.uid, user.gid)
         boot.chmod(0o755)
         done.append(f"Gave {boot}, which is empty, to the agent")
     is_closed = store.is_dir() and not (mode := store.stat().st_mode) & stat.S_IXOTH
@@ -91,8 +93,11 @@ def is_new_store_with_files(root: Path) -> bool:
 
 def find_problems(config: Config, *, with_store_mode: bool = True) -> list[Text]:
     """Return why the agent cannot use its directories, each with the next command."""
-    of_store = _find_store_problems(config, with_mode=with_store_mode)
-    return [*_find_state_problems(config), *of_store, *_find_boot_problems(config)]
+    try:
+        of_store = _find_store_problems(config, with_mode=with_store_mode)
+        return [*_find_state_problems(config), *of_store, *_find_boot_problems(config)]
+    except LookupTimeout as err:
+        return [err.message]
 
 
 def _find_boot_problems(config: Config) -> list[Text]:
@@ -168,24 +173,18 @@ def _find_store_problems(config: Config, *, with_mode: bool = True) -> list[Text
         return [f"the file store {root} cannot be used: {err.strerror}"]
     if not stat.S_ISDIR(status.st_mode):
         return [f"the file store {root} is not a directory. Change [files] root"]
-    user = _user_uid(AGENT_USER)
-    if user and os.geteuid() == 0 and (closed := closed_parent(root, pwd.getpwuid(user), status.st_gid)):
+    user = find_user(AGENT_USER)
+    if user and os.geteuid() == 0 and (closed := closed_parent(root, user, status.st_gid)):
         return [Message("the agent cannot reach {}: {}", root, command("chmod", "o+x", closed, root=True))]
-    if status.st_uid == user:
+    if user and status.st_uid == user.uid:
         return []
     if status.st_gid == 0:
         run = command("chgrp", AGENT_USER, root, root=True).then(command("chmod", "g+rwxs", root))
         return [Message("the agent may not remove files of {}: {}", root, run)] if with_mode else []
-    if not status.st_mode & stat.S_IWOTH and not _has_name(status.st_gid):
-        return [
-            Message(
-                "the agent cannot get the group {} of {}, which has no name. If it comes from a "
-                "directory service, start that. Otherwise run: {}",
-                status.st_gid,
-                root,
-                command("groupadd", "--gid", str(status.st_gid), "clusterware-store", root=True),
-            )
-        ]
+    is_applied = status.st_gid == read_store_group_id()  # Then `unit_groups` checks its name.
+    if not status.st_mode & stat.S_IWOTH and not is_applied and find_group_name(status.st_gid) is None:
+        cures = advise_on_unnamed_group(status.st_gid)
+        return [Message("the agent cannot get the group {} of {}, which has no name. {}", status.st_gid, root, cures)]
     is_open = status.st_mode & stat.S_IWGRP and status.st_mode & stat.S_ISGID and not status.st_mode & stat.S_ISVTX
     if with_mode and not is_open:
         return [
@@ -246,16 +245,6 @@ def is_root_controlled(directory: Path) -> bool:
             place = place.parent if part == ".." else place / part
 
 
-def _has_name(gid: int) -> bool:
-    try:
-        grp.getgrgid(gid)
-    except KeyError:
-        return False
-    return True
-
-
 def _user_uid(user: str) -> int | None:
-    try:
-        return pwd.getpwnam(user).pw_uid
-    except KeyError:
-        return None
+    account = find_user(user)
+    return account.uid if account else None

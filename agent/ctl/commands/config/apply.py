@@ -11,7 +11,7 @@ from agent.ctl.commands.config.running_agent import find_fix, find_pending, find
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import degraded_if
 from agent.ctl.display.result import Result
-from agent.ctl.host import storage_directories
+from agent.ctl.host import storage_directories, unit_groups
 from agent.ctl.host.applied_config import load_config, refuse_unusable_ports
 
 
@@ -24,7 +24,7 @@ def apply_config(arguments: Arguments) -> Result[AppliedConfig]:
     refuse_unusable_ports(config, path)
     written = write_files(path, config, auto)
     remember_site_values(path, config, auto, written.done)
-    problems = storage_directories.find_problems(config)
+    problems = [*storage_directories.find_problems(config), *unit_groups.describe_problems()]
     pending = find_pending(arguments.agent, config, written.units, has_new_code=written.has_new_code)
     fixes = [find_fix(finding) or finding.advice for finding in pending]
     applied = AppliedConfig(config, written.done, [*fixes, *problems])

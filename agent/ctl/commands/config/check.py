@@ -13,7 +13,7 @@ from agent.ctl.commands.config.results import CheckedConfig
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result
-from agent.ctl.host import storage_directories
+from agent.ctl.host import storage_directories, unit_groups
 from agent.ctl.host.applied_config import describe_differences, load_config, refuse_unusable_ports
 
 
@@ -27,6 +27,7 @@ def check_config(arguments: Arguments) -> Result[CheckedConfig]:
     if todo:
         todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))
     todo += storage_directories.find_problems(config)
+    todo += unit_groups.describe_problems(with_admin_group=False)
     todo += _check_places(config, is_sandboxed=True)
     check = CheckedConfig(arguments.config, config, todo)
     return Result(check, views.checked, views.checked_for_terminal, json=_to_json(check), exit_status=degraded_if(todo))

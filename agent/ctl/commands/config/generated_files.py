@@ -21,7 +21,7 @@ from agent.config.auto_file import AUTO_BACKUP, AUTO_PATH, IGNORE_BACKUP_MARK, A
 from agent.config.auto_reader import find_auto_keys, read_auto
 from agent.config.parser import read_text
 from agent.ctl.display.errors import CliError, after_changes
-from agent.ctl.host import pip_setup, storage_directories
+from agent.ctl.host import pip_setup, storage_directories, unit_groups
 from agent.ctl.host.applied_config import primary_unit_names
 from agent.ctl.host.command_journal import CommandJournal
 from agent.ctl.host.host_settings import select_values_to_store
@@ -56,8 +56,9 @@ def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenF
     with _audit_changes(config) as done:
         # The directories come before the drop-ins, which name the group of the store.
         done += storage_directories.create_directories(config)
-        done += _store_chosen_values(config_path, config, auto)
         group = system_files.store_group_id(config.files.root)
+        done += unit_groups.make_admin_group_local()
+        done += _store_chosen_values(config_path, config, auto)
         resolves_store = selinux.is_enabled_or_configured()  # Its policy may forbid systemd to follow the link.
         files = system_files.render(config, group, primary_unit_names(config), resolves_store=resolves_store)
         changed = system_files.compare_files(files, Path.read_text)

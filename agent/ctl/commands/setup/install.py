@@ -66,7 +66,7 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
 def _write_config(draft: ConfigDraft, done: list[str]) -> Config:
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
-        pip_setup.create_accounts()  # The load checks that the agent's user can read the file.
+        done += pip_setup.create_accounts()  # The load checks that the agent's user can read the file.
     if not file_presence.exists(draft.path) or draft.is_edited:
         replace_file(draft.path, draft.text)
         done.append(f"Wrote {draft.path}")

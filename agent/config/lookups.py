@@ -1,0 +1,91 @@
+"""Looks up users and groups for a command, with a timeout: they may come from a directory service that hangs.
+
+The C library has no timeout, and `os.getgrouplist` even blocks all threads. So getent(1) makes the calls.
+A directory that is down finds nothing, so None does not prove that an entry is gone.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import NamedTuple
+
+from agent.config.parser import ConfigError
+
+_TIMEOUT = 15.0
+"""Seconds. nslcd waits 10 for a server before it tries the next one."""
+_LOCAL_SOURCES = ("files", "compat")
+
+
+class LookupTimeout(ConfigError):
+    """A look-up got no answer, so nothing is known."""
+
+
+class Account(NamedTuple):
+    """A user, and its primary group."""
+
+    name: str
+    uid: int
+    gid: int
+
+
+def find_user(user: str | int) -> Account | None:
+    """Return the user with a name or a number. Raises LookupTimeout."""
+    fields = _getent(f"the user {user}", "passwd", str(user)).split(":")
+    return Account(fields[0], int(fields[2]), int(fields[3])) if fields[3:] else None
+
+
+def list_groups(user: str) -> list[int]:
+    """Return the supplementary groups of a user. This asks the directory also for a local one. Raises LookupTimeout."""
+    return [int(word) for word in _getent(f"the groups of {user}", "initgroups", user).split()[1:]]
+
+
+def find_group_name(gid: int) -> str | None:
+    """Return the name of a group. Raises LookupTimeout."""
+    return _getent(f"the group {gid}", "group", str(gid)).partition(":")[0] or None
+
+
+def find_group_id(name: str) -> int | None:
+    """Return the number of a group. Raises LookupTimeout."""
+    return _parse_groups(_getent(f"the group {name}", "group", name)).get(name)
+
+
+def find_directory_group_id(name: str) -> int | None:
+    """Return the number of a group in the directory, even if a local group hides it. Raises LookupTimeout."""
+    found = re.search(r"(?m)^[ \t]*group[ \t]*:([^#\n]*)", _read("/etc/nsswitch.conf"))
+    sources = re.sub(r"\[.*?\]", " ", found[1]).split() if found else []
+    others = " ".join(source for source in sources if source not in _LOCAL_SOURCES)
+    if not others:
+        return None
+    entry = _getent(f"the group {name}", f"--service=group:{others}", "group", name)
+    return next(iter(_parse_groups(entry).values()), None)  # Active Directory may spell the name differently.
+
+
+def read_local_groups() -> dict[str, int]:
+    """Return the numbers of the groups in /etc/group, by name."""
+    return _parse_groups(_read("/etc/group"))
+
+
+def _parse_groups(text: str) -> dict[str, int]:
+    entries = re.findall(r"(?m)^([^:\n]+):[^:\n]*:([0-9]+)", text)
+    return {name: int(gid) for name, gid in reversed(entries)}  # The first entry of a name counts.
+
+
+def _read(path: str) -> str:
+    try:
+        return Path(path).read_text(errors="replace")
+    except FileNotFoundError:
+        return ""
+
+
+def _getent(what: str, *words: str) -> str:
+    program = shutil.which("getent", path=os.defpath) or "getent"
+    try:
+        return subprocess.run(
+            [program, *words], capture_output=True, text=True, errors="replace", timeout=_TIMEOUT, check=False
+        ).stdout
+    except subprocess.TimeoutExpired:
+        raise LookupTimeout(f"the directory service did not answer the look-up of {what} in {_TIMEOUT:g} s") from None
