@@ -9,6 +9,7 @@ import os
 import re
 import socket
 import ssl
+import threading
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from agent.base.errors import Unavailable
 from agent.base.host.unix_socket import call_with_address
 from agent.base.text.advice import Message, Worded, ctl
 from agent.config import Config
+from agent.config.system_files import ADMIN_GROUP
 from agent.systemd import sd_daemon
 from agent.web.application import ApiApplication
 from agent.web.connections.connection import HttpConnection
@@ -28,7 +30,6 @@ from agent.web.connections.listener import Listener
 
 log = structlog.get_logger()
 
-ADMIN_GROUP = "clusterware-admin"
 BACKLOG = 4096
 MIN_IDLE = 3.0
 """Seconds after which an idle connection is closed at a stop. A client may be about to send a request."""
@@ -113,13 +114,18 @@ def _bind_unix(path: Path) -> socket.socket:
         os.fchmod(sock.fileno(), 0o600)
         call_with_address(sock.bind, str(path))
         path.chmod(0o660)
-        with contextlib.suppress(KeyError, PermissionError):
-            os.chown(path, -1, grp.getgrnam(ADMIN_GROUP).gr_gid)
+        threading.Thread(target=_grant_to_admins, args=(path,), name="accounts", daemon=True).start()
         sock.listen(BACKLOG)
     except OSError as err:
         sock.close()
         raise Unavailable(f"cannot listen on {path}: {err.strerror}") from err
     return sock
+
+
+def _grant_to_admins(path: Path) -> None:
+    """Give the socket to the operators' group, if there is one. Blocks while a directory service hangs."""
+    with contextlib.suppress(KeyError, OSError):
+        os.chown(path, -1, grp.getgrnam(ADMIN_GROUP).gr_gid, follow_symlinks=False)
 
 
 @contextlib.asynccontextmanager
