@@ -104,7 +104,11 @@ def build_cluster(
     )
     view = heads.service.observed_view
     vote = VoteKeeper(etcd.cluster, registry, records, view, etcd.remove_own_member) if etcd is not None else None
-    interruptions = Interruptions(etcd.cluster, database.etcd_unit, registry, heads.lock, clock) if etcd else None
+    interruptions = None
+    if etcd is not None:
+        interruptions = Interruptions(
+            etcd.cluster, database.etcd_unit, registry, heads.lock, heads.service.links, clock
+        )
     rotation = CaRotation(runtime.disks, database, registry, client, backups, runtime.restart, vote, interruptions)
     clock_check = ClockCheck(records, heads.peer_clocks.find_wrong_clock)
     running = RunningHeads(heads.service, core.members, core.peers, runs_etcd=etcd is not None)

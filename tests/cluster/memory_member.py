@@ -12,10 +12,13 @@ from agent.base.errors import Unavailable
 from agent.base.text.advice import Text
 from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.config import Config, LiveConfig
+from agent.config.sections import HeartbeatConfig
 from agent.database.backups import BackupManager
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.links import LinkCheck
 from agent.heads.wire import RecordSource
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.membership_state import Evidence
 from agent.records.record import Kind, Record
 from agent.records.record_store import Put
@@ -121,6 +124,15 @@ class MemoryMember:
             DISKS, self.store, state / "backups", LiveConfig(Config()), self.clock, self.registry.load
         )
         self.restarts = 0
+        self.broken_links: set[frozenset[str]] = set()
+        self.links = LinkCheck(ME, self._view, LiveConfig(Config(heartbeat=HeartbeatConfig(timeout=0.01))))
+
+    def _view(self) -> ClusterView:
+        statuses = {}
+        for uid in HEADS:
+            listeners = (other for other in HEADS if other != uid and {uid, other} not in self.broken_links)
+            statuses[uid] = HeadStatus(HeadState.UP, heard_by=dict.fromkeys(listeners, 0.0))
+        return ClusterView(QuorumState.MAJORITY, "local", statuses)
 
     async def load(self, *uids: str) -> None:
         """Write the records of these heads."""

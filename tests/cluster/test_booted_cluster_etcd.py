@@ -1,7 +1,8 @@
-"""The database on three booted heads, when members of etcd fail."""
+"""The database on three booted heads, when members of etcd or their links fail."""
 
 from __future__ import annotations
 
+import json
 import signal
 import time
 
@@ -13,6 +14,8 @@ from tests.support.heads.head import Head, wait_for
 from tests.support.heads.writing import missing, remove, writing
 
 pytestmark = pytest.mark.release
+
+PEER_PORT = 52392
 
 
 def test_no_acknowledged_write_is_lost_with_the_leader(three: Cluster) -> None:
@@ -66,3 +69,43 @@ def _stale(head: Head) -> float | None:
     """The age of the answer in seconds."""
     value = head.api("GET", "/images").headers.get("X-Stale")
     return None if value is None else float(value)
+
+
+def ask_ok_to_stop(head, about):
+    done = head.run("cw-headctl", "heads", "ok-to-stop", about.uid, "--json", check=False)
+    check = json.loads(done.stdout)
+    assert done.returncode == (0 if check["ok"] else 3)
+    return check
+
+
+def wait_for_answer(head, about, *, ok):
+    def has_answer():
+        check = ask_ok_to_stop(head, about)
+        return check if check["ok"] is ok and check["obstacle"] in (None, "quorum") else None
+
+    return wait_for(has_answer, f"ok-to-stop to say {ok}", 3 * (TIMEOUT + SLACK), 0.5)
+
+
+def test_a_firewall_drops_what_arrives_at_the_peer_port_of_a_follower(three):
+    leader = three.etcd_leader()
+    _, cut_off = three.others(leader)
+    with three.run.network.dropped(cut_off.name, f"-p tcp --dport {PEER_PORT}"):
+        reason = wait_for_answer(leader, leader, ok=False)["reason"]
+        assert cut_off.uid in reason
+        assert str(PEER_PORT) in reason
+        wait_for(lambda: str(PEER_PORT) in leader.run("cw-headctl", "status", check=False).stdout, "a finding", SLACK)
+        wait_for_answer(cut_off, cut_off, ok=True)
+        assert three.voters() == 3
+    wait_for_answer(leader, leader, ok=True)
+
+
+def test_the_followers_cannot_reach_each_other(three):
+    leader = three.etcd_leader()
+    one, other = three.others(leader)
+    three.run.network.partition([one.name], [other.name])
+    reason = wait_for_answer(leader, leader, ok=False)["reason"]
+    assert one.uid in reason
+    assert other.uid in reason
+    wait_for_answer(leader, one, ok=True)
+    three.run.network.repair()
+    wait_for_answer(leader, leader, ok=True)

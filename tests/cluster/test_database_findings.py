@@ -69,6 +69,15 @@ def test_a_voter_that_lags_does_not_count() -> None:
     assert "port 52392" in str(finding.todo)
 
 
+def test_a_voter_whose_answers_are_lost_is_named_with_its_port() -> None:
+    members = [member("a"), member("b"), EtcdMemberStatus("c", "https://c:52392", healthy=True, is_unheard=True)]
+    (finding,) = check_members(members, HEADS[:3], "a", up=HEADS, can_write=True)
+    assert (finding.level, finding.subject, finding.cause) == (Level.WARNING, "c", "member-lags")
+    assert "port 52392" in str(finding.todo)
+    (finding,) = check_members(members, HEADS[:3], "a", up=HEADS, can_write=True, rebooting=["c"])
+    assert finding.level is Level.OK
+
+
 def test_two_members_need_a_third_head_unless_one_is_joining() -> None:
     two = [member("a"), member("b")]
     (finding,) = check_members(two, ("a", "b"), "a")

@@ -174,13 +174,14 @@ class MemberChanger:
             return decide(connected=False)
         # etcd promotes a learner that has 90 % of the log, even if its disk hangs.
         found = await self.progress.probe([one for one in listed if one.name in owners - set(down)])
-        unwell = {one.head_uid for one in members if one.id not in found or found[one.id].lags}
+        unwell = {one.head_uid for one in members if not _keeps_up(found.get(one.id))}
         change = decide(connected=True, unwell=unwell)
         return (decide(connected=False, unwell=unwell) or change) if waited > PROMOTION_TIMEOUT else change
 
     async def give_up_lead(self, members: Sequence[EtcdMemberStatus]) -> None:
         """Make another voter the leader if this head's member is. An election would pause the writes for seconds."""
-        others = [one for one in members if one.is_voter and one.healthy and one.head_uid != self._self_uid]
+        working = [one for one in members if one.is_voter and one.healthy and not one.is_unheard]
+        others = [one for one in working if one.head_uid != self._self_uid]
         if others and any(one.is_leader and one.head_uid == self._self_uid for one in members):
             await self._client.move_leader(self._client_url() or "", others[0].id)
 
@@ -309,6 +310,7 @@ class MemberChanger:
             bool(member.name),
             lags,
             has_no_leader=progress is not None and not progress.status.leader,
+            is_unheard=progress is not None and progress.is_unheard,
         )
 
     def member_url(self, member: ListedMember) -> str | None:
@@ -317,3 +319,7 @@ class MemberChanger:
             return self._client_url()
         head = self._registry.members.heads.get(member.name)
         return proxy_url(head.url) if head is not None and head.url else None
+
+
+def _keeps_up(state: MemberState | None) -> bool:
+    return state is not None and not (state.lags or state.is_unheard)

@@ -16,6 +16,7 @@ from agent.cluster.etcd_member.changer import MemberChanger
 from agent.cluster.etcd_member.settings import LocalMember
 from agent.cluster.etcd_member.unit import EtcdUnit
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.links import LinkCheck
 from agent.heads.stop_check import reason_not_to_interrupt
 from agent.heads.voters import may_close_connections
 from agent.peers.head_registry import HeadRegistry
@@ -29,13 +30,20 @@ class Interruptions:
     """The turn is the cluster's lock for housekeeping, so it also excludes a defragmentation."""
 
     def __init__(
-        self, cluster: MemberChanger, unit: EtcdUnit, registry: HeadRegistry, lock: MaintenanceLock, clock: Clock
+        self,
+        cluster: MemberChanger,
+        unit: EtcdUnit,
+        registry: HeadRegistry,
+        lock: MaintenanceLock,
+        links: LinkCheck,
+        clock: Clock,
     ) -> None:
         self._uid = registry.self_uid
         self._cluster = cluster
         self._unit = unit
         self._registry = registry
         self._lock = lock
+        self._links = links
         self._clock = clock
         self._revoked_at: float | None = None
         """Since when this head's member may have connections with a revoked signature."""
@@ -94,5 +102,7 @@ class Interruptions:
             await close()
 
     def _check(self, work: str, members: Sequence[EtcdMemberStatus]) -> None:
-        if reason := reason_not_to_interrupt(self._uid, self._registry.members.heads, members):
+        if reason := reason_not_to_interrupt(
+            self._uid, self._registry.members.heads, members, self._links.list_broken()
+        ):
             raise Conflict(Message("cannot {}: {}", work, reason), code="quorum")

@@ -26,7 +26,7 @@ class Member(MemoryMember):
         self.revoked: set[str] = set()
         self.done: list[str] = []
         lock = MaintenanceLock(self.store, ME, self.clock, lambda _uid: False)
-        self.interruptions = Interruptions(self, self, self.registry, lock, self.clock)
+        self.interruptions = Interruptions(self, self, self.registry, lock, self.links, self.clock)
 
     async def give_up_lead(self, _members: Sequence[EtcdMemberStatus]) -> None:
         self.done.append("give up the lead")
@@ -52,6 +52,13 @@ async def member(tmp_path: Path) -> Member:
 async def test_a_member_gives_up_the_lead_before_it_is_interrupted(member: Member) -> None:
     await member.restart_member()
     assert member.done == ["give up the lead", "restart"]
+
+
+async def test_a_member_is_not_interrupted_while_the_others_cannot_reach_each_other(member: Member) -> None:
+    member.broken_links = {frozenset((PEER, OTHER))}
+    with pytest.raises(Conflict, match="the link between"):
+        await member.restart_member()
+    assert member.done == []
 
 
 async def test_the_lock_is_not_taken_while_another_member_is_down(member: Member) -> None:

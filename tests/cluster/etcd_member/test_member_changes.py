@@ -25,6 +25,7 @@ from agent.heads.voters import EtcdMemberChange, MemberAction
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse
 from agent.records.etcd.messages import ListedMember, ResponseHeader, StatusResponse
+from agent.records.etcd.progress import MemberState
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
 from agent.records.record_store import ETCD, Delete, Put
@@ -77,6 +78,9 @@ class FakeEtcd:
 
     async def call(self, *_: object) -> StatusResponse:
         return StatusResponse()
+
+    async def call_member(self, *_: object, seconds: float) -> None:
+        pass
 
     async def statuses(self, _listed: object) -> dict[int, StatusResponse]:
         return {}
@@ -558,7 +562,7 @@ async def test_the_lead_moves_only_if_etcd_keeps_calling_working_voters_unhealth
     member: Member, action: MemberAction, code: str, seconds: float, working: list[str], moves: list[int]
 ) -> None:
     async def probe(_listed: object) -> dict[int, object]:
-        progress = SimpleNamespace(lags=False, status=StatusResponse(leader=MEMBERS[ME].id))
+        progress = MemberState(StatusResponse(leader=MEMBERS[ME].id), lags=False)
         return {MEMBERS[uid].id: progress for uid in working}
 
     member.etcd.listed = dict(MEMBERS)

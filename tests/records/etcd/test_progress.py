@@ -7,9 +7,10 @@ from typing import Any, cast
 
 import pytest
 
-from agent.base.errors import Unavailable
+from agent.base.errors import DependencyFailed, Unavailable
 from agent.cluster.etcd_member.changer import MemberChanger
 from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.etcd.progress import (
     MAX_LAG,
@@ -32,6 +33,7 @@ class Etcd:
         self.committed = 10
         self.stuck_at: int | None = None
         self.silent: set[str] = set()
+        self.read_errors: dict[str, Exception] = {}
         self.answer_time = 0.0
         self.can_write = True
         self.tracker = ProgressTracker(cast("EtcdClient", self))
@@ -46,6 +48,11 @@ class Etcd:
         if not self.can_write:
             raise Unavailable("no answer")
         self.committed += 1
+
+    async def call_member(self, url: str, *_: object, seconds: float) -> None:
+        if url in self.read_errors:
+            self.clock.move(seconds)
+            raise self.read_errors[url]
 
     async def call(self, *_: object) -> StatusResponse:
         return await self.status("1")
@@ -118,3 +125,27 @@ async def test_members_are_not_judged_by_samples_that_are_too_old() -> None:
     committed = etcd.committed
     await cluster.members()
     assert etcd.committed == committed
+
+
+def unheard(found):
+    return [member for member, progress in found.items() if progress.is_unheard]
+
+
+async def test_a_voter_is_unheard_if_a_read_through_it_times_out():
+    etcd = Etcd()
+    etcd.read_errors = {"2": DependencyFailed("permission denied"), "3": RetryElsewhere("timeout", sent=True)}
+    found = await etcd.tracker.probe(MEMBERS)
+    assert unheard(found) == [3]
+    assert lagging(found) == []
+    assert unheard(await etcd.tracker.probe([ListedMember(id=3, name="3", learner=True)])) == []
+
+
+async def test_without_a_probe_one_slow_read_proves_nothing():
+    etcd = Etcd()
+    for _ in range(2):
+        etcd.read_errors = {"3": RetryElsewhere("timeout", sent=True)}
+        assert unheard(await etcd.tracker.observe(MEMBERS)) == []
+        etcd.clock.move(60)
+        assert unheard(await etcd.tracker.observe(MEMBERS)) == [3]
+        etcd.read_errors = {}
+        assert unheard(await etcd.tracker.observe(MEMBERS)) == []

@@ -185,7 +185,8 @@ def stop_check(check: StopCheck) -> Iterator[Block]:
     if check.ok:
         yield Message("{} may be stopped: {}.", head(check.uid), check.reason)
     else:
-        yield Message("{} must keep running: {}. To see why: {}", head(check.uid), check.reason, ctl("status"))
+        reason = Message.from_steps(check.steps or (), check.reason)
+        yield Message("{} must keep running: {}. To see why: {}", head(check.uid), reason, ctl("status"))
     yield from describe_sole_files({check.uid: check.sole_files})
 
 
