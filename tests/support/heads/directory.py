@@ -50,6 +50,9 @@ _SSSD_CONF = """\
 [sssd]
 services = nss
 domains = site
+[nss]
+# Otherwise programs read recent answers from a file, also while sssd hangs and before it starts.
+memcache_timeout = 0
 [domain/site]
 id_provider = ldap
 auth_provider = none
