@@ -1,4 +1,4 @@
-"""How live heads take faults: three heads with the default heartbeat, then fifteen at rest.
+"""How live heads take faults: three heads with the default heartbeat, then fifteen at rest and at work.
 
 A row a case: what was measured, and the goal. Times run from the moment of the fault. From the environment: ROUNDS,
 how often what is cheap is repeated, and CASES, words of which the names of the cases to run contain one. The heads'
@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 
-from tests.bench.cluster import cases
+from tests.bench.cluster import cases, endpoints
 from tests.bench.cluster.cases import Case, Row
 from tests.bench.cluster.cost import MANY, cost
 from tests.bench.sizes import rounds
@@ -31,13 +31,15 @@ OF_THREE: tuple[Case, ...] = (
 
 def main() -> None:
     """Print the table."""
-    names = [case.__name__ for case in (*OF_THREE, cost)]
+    names = [case.__name__ for case in (*OF_THREE, cost, endpoints.endpoints)]
     for word in WANTED:
         assert any(word in name for name in names), f"there is no case {word}. There are: {', '.join(names)}"
     with Heads() as heads:
         _run(heads, 3, OF_THREE)
         if _wanted("cost"):
             _print(f"{MANY} heads", cost(heads))
+        if _wanted("endpoints"):
+            _print(f"{endpoints.MANY} heads", endpoints.endpoints(heads))
 
 
 def _run(heads: Heads, count: int, chosen: Iterable[Case]) -> None:

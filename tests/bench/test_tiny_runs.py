@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.release, pytest.mark.rare, pytest.mark.booted]
 
 FIGURE_COUNTS = {
     "boot": 1,
-    "cluster": 8,
+    "cluster": 19,
     "copy": 5,
     "ctl": 2,
     "failed_units": 3,
