@@ -239,3 +239,15 @@ def test_the_package_chooses_no_number_while_the_directory_hangs(ldap: Directory
     assert advice
     head.run("sh", "-c", f"{advice[1]} --store {head.store}", timeout=120)
     assert local_number(head) == ADMINS
+
+
+@pytest.mark.rare
+@pytest.mark.parametrize("client", ["nslcd"])
+def test_a_setup_during_an_outage_leaves_the_store_to_its_group(ldap: Directory, current: Path) -> None:
+    head = ldap.head
+    with ldap.stopped():
+        assert "directory service, start that" in set_up(head, current)
+        assert "chgrp" not in ctl(head, "doctor").stdout
+    assert "cw-headctl setup" in " ".join(ctl(head, "status").stdout.split())
+    assert "all well" in ctl(head, "setup").stdout
+    assert head.path(head.store).stat().st_gid == IMAGES

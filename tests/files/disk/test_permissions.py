@@ -206,3 +206,12 @@ async def test_a_trash_of_another_user_is_reported_with_the_command(root: Path, 
     (root / ".trash").mkdir(0o700)
     with as_agent(), pytest.raises(Unavailable, match=r"another head.*chown -R clusterware-agent: \S+/\.trash"):
         await files.prepare_removal()
+
+
+@pytest.mark.parametrize("mode", [0o2775, 0o2770])
+async def test_nobody_is_told_to_take_the_store_from_the_group_of_the_site(root, files, mode):
+    os.chown(root, 0, 1_234_500_513)
+    root.chmod(mode)
+    with as_agent(), pytest.raises(Unavailable) as caught:
+        await files.prepare_removal()
+    assert caught.value.reason.endswith("the group 1234500513, which the agent is not in. Run: cw-headctl setup")
