@@ -175,6 +175,8 @@ class MemberCopy:
             await self._units.run_job(JobType.STOP, ETCD_COPY_UNIT, _STOP_TIMEOUT)
 
     async def _start_child(self, stack: contextlib.AsyncExitStack) -> Process:
+        for name in (_CLIENT_SOCKET, _PEER_SOCKET):  # The unit's etcd leaves them if it crashes.
+            await self._disks.state.run(partial((self._scratch / name).unlink, missing_ok=True))
         process = await self._spawn(self._binary, f"--config-file={SETTINGS_FILE}")
         stack.push_async_callback(kill_etcd, process)
         with contextlib.suppress(ProcessLookupError):

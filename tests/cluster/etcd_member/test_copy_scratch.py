@@ -35,6 +35,8 @@ class Copy:
         self.result: str | AgentError = TimedOut("the job does not end")
         self.mode = 0
         self.names: set[str] = set()
+        self.sockets: list[str] = []
+        """Those that the unit's etcd leaves."""
         self._copy = MemberCopy(DISKS, self, directory / "etcd", self.scratch, clock or StillClock())
 
     async def run_job(self, verb: JobType, *_: object) -> str:
@@ -43,6 +45,8 @@ class Copy:
         if verb is JobType.START:
             self.mode = stat.S_IMODE(self.scratch.stat().st_mode)
             self.names = {path.name for path in self.scratch.iterdir()}
+            for name in self.sockets:
+                os.mknod(self.scratch / name, stat.S_IFSOCK)
             if isinstance(self.result, AgentError):
                 raise self.result
             return self.result
@@ -106,6 +110,14 @@ async def test_an_etcd_that_ends_is_not_awaited_and_its_reason_is_shown(copy: Co
     copy.result = "failed"
     write_script(tmp_path / "etcd", "echo 'panic: the log is corrupt'; exit 2")
     assert await copy.refusal() == "etcd ends with status 2: the log is corrupt"
+
+
+async def test_the_sockets_of_a_crashed_etcd_do_not_hide_its_reason(copy: Copy, tmp_path: Path) -> None:
+    copy.result = "failed"
+    copy.sockets = ["client.invalid:1", "peer.invalid:1"]
+    script = "for file in *; do test -S $file && echo 'Error: address already in use'; done; echo 'panic: corrupt'"
+    write_script(tmp_path / "etcd", f"{script}; exit 2")
+    assert await copy.refusal() == "etcd ends with status 2: corrupt"
 
 
 async def test_an_etcd_that_never_answers_is_stopped(tmp_path: Path) -> None:
