@@ -86,7 +86,7 @@ def build_cluster(
         records,
         database,
         registry,
-        JoinClient(client, clock, advise_ports),
+        JoinClient(client, clock, advise_ports, lambda: None if certificate.problem else certificate.identity()),
         backups,
         clock,
         runtime.restart,

@@ -17,8 +17,8 @@ from agent.doctor.wire import CertificateLine
 from agent.heads.service import HeadService
 from agent.records.record_store import ETCD, RecordStore
 from agent.tls.cluster_members import ClusterMembers, Head
-from agent.tls.identity import HeadIdentity, select_address
-from agent.tls.identity_files import advise_address
+from agent.tls.identity import HeadIdentity, describe_unmatched_network, select_address
+from agent.tls.identity_files import advise_address, advise_unmatched_network, as_network
 from agent.tls.site_certificate import SiteCertificate
 
 DAY = 86400.0
@@ -82,14 +82,14 @@ def check_address(address: str | None, addresses: Sequence[str], expiring: Colle
     permanent = select_address([one for one in addresses if one not in expiring], None, [address])
     todo = Message(
         "{} in [heads] network, and run `{}`",
-        f"set {permanent}" if permanent else "give this head a permanent address, set it",
+        f"set {as_network(permanent)}" if permanent else "give this head a permanent address, set it",
         ctl("setup", root=True),
     )
     return [warning("address", THIS_HEAD, detail, todo, cause="address-expires", items=[address])]
 
 
 def check_former_address(own: HeadIdentity, *, has_quorum: bool) -> list[Finding]:
-    """Report a lost address that cuts this head off, and one that has returned after the head moved away from it.
+    """Report an address that is lost and cuts this head off, is not in `[heads] network`, or has returned after a move.
 
     After a deliberate change, the head has a quorum, and the former address stays away.
     """
@@ -100,9 +100,13 @@ def check_former_address(own: HeadIdentity, *, has_quorum: bool) -> list[Finding
             command("ip", "address"),
         )
         return [failed("address", THIS_HEAD, detail, todo, cause="address-lost", items=[lost])]
-    if returned := own.returned_address:
+    if network := own.unmatched_network:
+        report = warning if has_quorum else failed
+        detail = describe_unmatched_network(own)
+        return [report("address", THIS_HEAD, detail, advise_unmatched_network(), cause="address-lost", items=[network])]
+    if own.address and (returned := own.returned_address):
         detail = f"it moved to {own.address} while its address {returned} was missing, and has that again"
-        todo = Message("to go back, {}. To stay, set {} there", advise_address(returned), str(own.address))
+        todo = Message("to go back, {}. To stay, set {} there", advise_address(returned), as_network(own.address))
         return [warning("address", THIS_HEAD, detail, todo, cause="address-moved", items=[returned])]
     return []
 

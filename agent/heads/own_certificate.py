@@ -126,7 +126,13 @@ def find_addresses(config: Config, fixed: tuple[str, ...] = ()) -> HeadAddresses
     if config.heads.network:
         network = addresses_in(config.heads.network)
     return HeadAddresses(
-        tuple(dict.fromkeys(names)), addresses, config.api.listen, config.api.url, network, expiring_addresses()
+        tuple(dict.fromkeys(names)),
+        addresses,
+        config.api.listen,
+        config.api.url,
+        network,
+        expiring_addresses(),
+        config.heads.network,
     )
 
 

@@ -41,6 +41,14 @@ class HeadIdentity:
     """The address at which another head last reached this one, if the machine lacks it."""
     returned_address: str | None = None
     """An address that this head gave up because it was lost, and that it could use again."""
+    unmatched_network: str = ""
+    """The value of `[heads] network` if this head has no address in it."""
+
+
+def describe_unmatched_network(own: HeadIdentity) -> str:
+    """Return that `[heads] network` matches no address, and the addresses of this head."""
+    addresses = ", ".join(own.addresses) or "it has none"
+    return f"[heads] network = {own.unmatched_network} matches none of this head's addresses: {addresses}"
 
 
 def select_address(

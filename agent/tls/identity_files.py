@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.base.text.advice import Message, Worded, ctl
+from agent.base.text.advice import Message, Worded, command, ctl
 from agent.config.auto_file import mark_foreign_backup
 from agent.config.saved_uid import UID_FILE, saved_uid
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
@@ -60,6 +60,8 @@ class HeadAddresses(Struct, frozen=True):
     allowed_addresses: tuple[str, ...] | None = None
     """The addresses that other heads may use (`heads.network`, `api.url`, `api.listen`). None: any."""
     expiring_addresses: frozenset[str] = frozenset()
+    network: str = ""
+    """The value of `[heads] network`."""
 
 
 class IdentityFiles:
@@ -116,6 +118,7 @@ class IdentityFiles:
             expires_at=head.certificate.not_valid_after_utc,
             lost_address=None if reached in addresses else reached,
             returned_address=abandoned if abandoned != main and abandoned in set(allowed) & set(addresses) else None,
+            unmatched_network="" if main else reachable.network,
         )
 
     def save_reached_address(self, address: str) -> None:
@@ -179,7 +182,21 @@ class IdentityFiles:
 
 def advise_address(address: str) -> Message:
     """Return how to make a head use one of its addresses."""
-    return Message("set {} in [heads] network, and run `{}`", address, ctl("setup", root=True))
+    return Message("set {} in [heads] network, and run `{}`", as_network(address), ctl("setup", root=True))
+
+
+def advise_unmatched_network() -> Message:
+    """Return what to do if `[heads] network` matches no address."""
+    return Message(
+        "compare it with `{}`. Bring the interface up, or correct the value and run `{}`",
+        command("ip", "address"),
+        ctl("setup", root=True),
+    )
+
+
+def as_network(address: str) -> str:
+    """Return the value of `[heads] network` that selects one address. The key needs a prefix length."""
+    return str(ipaddress.ip_network(address))
 
 
 def _first_address(head: CertificateAndKey | None) -> str | None:

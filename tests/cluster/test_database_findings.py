@@ -20,7 +20,8 @@ from agent.files.findings import check_scan
 from agent.heads.certificate_findings import DAY
 from agent.heads.clock_findings import check_clocks
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.findings import HeadFacts, check_head_states, check_names
+from agent.heads.findings import HeadFacts, check_head_states
+from agent.heads.name_findings import check_names
 from agent.records.etcd.errors import NoQuorum
 from tests.support.agents.cluster_heads import cluster_heads, form_cluster
 

@@ -18,7 +18,8 @@ from agent.config import Config, LiveConfig
 from agent.config.sections import BootConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD
-from agent.heads.findings import name_checks
+from agent.heads.name_findings import name_checks
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.copies.three_heads import StoreHead, three_heads
 
 pytestmark = pytest.mark.release
@@ -70,7 +71,8 @@ async def test_a_lookup_that_times_out_is_incomplete(
         raise error
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
-    checks = name_checks(lambda: SimpleNamespace(addresses_by_host={"head2.invalid": ()}))
+    heads = {"other": Head("", url="https://head2.invalid:52390")}
+    checks = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1))
     assert (await run(checks, "names")).is_complete == is_complete
 
 

@@ -41,11 +41,11 @@ from agent.heads.findings import (
     HeadFacts,
     check_head_states,
     check_heartbeats,
-    check_names,
     check_signing_keys,
     check_split,
     check_versions,
 )
+from agent.heads.name_findings import check_names
 from agent.services.findings import check_service_patterns, to_finding, warn_of_check_without_service
 from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, Permission, ServiceFacts

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
-from types import SimpleNamespace
 
 import aiohttp
 import pytest
@@ -20,9 +19,10 @@ from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, Level, sort_for_reading, warning
 from agent.doctor.timeouts import explain_error, explain_log_line
 from agent.heads.eviction import MAINTENANCE_MESSAGE, TWO_HEADS_MESSAGE
-from agent.heads.findings import name_checks
+from agent.heads.name_findings import name_checks
 from agent.peers.event_loop import EventLoop
 from agent.peers.http import unreachable_error
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clinic import Clinic
@@ -132,8 +132,9 @@ async def test_only_a_name_whose_lookup_fails_does_not_resolve(
         raise error
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
-    hosts = dict.fromkeys(("127.0.0.2", "::1", "head2.invalid"), ("127.0.0.2",))
-    (check,) = name_checks(lambda: SimpleNamespace(addresses_by_host=hosts))
+    hosts = ("127.0.0.2", "[::1]", "head2.invalid")
+    heads = {host: Head("", addresses=("127.0.0.2",), url=f"https://{host}:52390") for host in hosts}
+    (check,) = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1))
     *_, names = await examine(clinic, await check.run())
     assert (names.cause, names.items) == ("name-unresolved", ("head2.invalid",))
     assert ("not resolve" in names.detail) == bool(names.todo) == has_failed

@@ -73,4 +73,4 @@ def test_an_address_that_will_expire_is_a_warning() -> None:
     assert check_address(FIXED, [FIXED, AUTOMATIC], {AUTOMATIC}) == []
     (finding,) = check_address(AUTOMATIC, [AUTOMATIC, BMC, FIXED], {AUTOMATIC})
     assert (finding.level, finding.cause) == ("warning", "address-expires")
-    assert f"set {FIXED} in [heads] network" in str(finding.todo)
+    assert f"set {FIXED}/128 in [heads] network" in str(finding.todo)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 
 import pytest
 
 from agent.cluster.findings import check_database
 from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.config.values import NETWORK
 from agent.heads.certificate_findings import check_former_address
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.cluster.test_database_findings import NO_QUORUM
@@ -21,8 +23,10 @@ class Machine:
     def __init__(self, directory):
         self.files = IdentityFiles(directory, "a" * 32, lambda: self.addresses)
 
-    def check(self, *addresses, allowed=None, has_quorum=True):
-        self.addresses = HeadAddresses(("head1",), addresses, ("[::]:52390",), allowed_addresses=allowed)
+    def check(self, *addresses, allowed=None, network="", has_quorum=True):
+        self.addresses = HeadAddresses(
+            ("head1",), addresses, ("[::]:52390",), allowed_addresses=allowed, network=network
+        )
         return check_former_address(self.files.load_or_issue(datetime.now(UTC)), has_quorum=has_quorum)
 
     def reach(self, address):
@@ -44,7 +48,8 @@ def test_a_move_is_a_warning_and_a_finding_only_if_the_address_returns(machine):
     assert machine.reach(OTHER) == [("warning", CLUSTER, OTHER)]
     assert not machine.check(OTHER, has_quorum=False)
     (finding,) = machine.check(CLUSTER, OTHER)
-    assert f"set {CLUSTER} in [heads] network" in finding.todo
+    assert f"set {CLUSTER}/32 in [heads] network" in finding.todo
+    assert list(map(NETWORK.parse, re.findall(r"set (\S+)", finding.todo))) == [f"{CLUSTER}/32", f"{OTHER}/32"]
     for chosen in (CLUSTER, OTHER):
         assert not machine.check(CLUSTER, OTHER, allowed=(chosen,))
 
@@ -61,3 +66,23 @@ def test_without_a_quorum_the_lost_address_comes_before_a_recovery(machine, left
     assert database.todo.startswith("first restore the address")
     assert CLUSTER in address.detail
     assert not machine.check(CLUSTER, OTHER, has_quorum=False)
+
+
+@pytest.mark.parametrize("network", ["192.0.22.0/24", "eht1"])
+@pytest.mark.parametrize(("has_quorum", "level"), [(True, "warning"), (False, "failed")])
+def test_a_network_that_matches_no_address_is_named_with_the_addresses(machine, network, has_quorum, level):
+    (finding,) = machine.check(CLUSTER, OTHER, allowed=(), network=network, has_quorum=has_quorum)
+    assert finding.level == level
+    assert finding.detail == f"[heads] network = {network} matches none of this head's addresses: {CLUSTER}, {OTHER}"
+    assert not machine.check(CLUSTER, OTHER, allowed=(CLUSTER,), network=network, has_quorum=has_quorum)
+
+
+def test_an_interface_that_comes_up_late_has_one_finding(machine):
+    (finding,) = machine.check(OTHER, allowed=(), network="eth1", has_quorum=False)
+    assert f"lost its address {CLUSTER}" in finding.detail
+
+
+@pytest.mark.parametrize("value", ["eth0, eth1", "eth0 eth1", "10.1.0.0/16, 10.2.0.0/16"])
+def test_a_list_of_networks_is_invalid_instead_of_matching_nothing(value):
+    with pytest.raises(ValueError):  # noqa: PT011  # The loader has the text.
+        NETWORK.parse(value)

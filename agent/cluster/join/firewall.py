@@ -8,8 +8,9 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import product
 from urllib.parse import urlsplit
 
-from agent.base.text.advice import Message, command
+from agent.base.text.advice import Message, Text, command, ctl
 from agent.config import Config
+from agent.peers.dns import is_address
 from agent.tls.identity import HeadIdentity
 
 
@@ -39,8 +40,23 @@ def advise_firewall(
         for source, port in product(sources, sorted(ports))
     )
     return Message(
-        ". Each head must accept the TCP ports {} from {}. With firewalld, run on both heads: {}",
+        "{}. Each head must accept the TCP ports {} from {}. With firewalld, run on both heads: {}",
+        _advise_network(config, own, url, sources),
         " and ".join(map(str, sorted(ports))),
         " and ".join(map(str, sources)),
         command("firewall-cmd", "--permanent", *rules, root=True).then(command("firewall-cmd", "--reload")),
     )
+
+
+def _advise_network(config: Config, own: HeadIdentity, url: str, sources: list[IPv4Network | IPv6Network]) -> Text:
+    """Return a sentence if the join may have taken a network that the firewall closes on purpose."""
+    if all(any(ip_address(address) in source for source in sources) for address in own.addresses):
+        return ""
+    if not config.heads.network:
+        return Message(
+            ". This head has several networks. To use another one, set [heads] network on each head, run `{}` there, "
+            "and print a new join command",
+            ctl("setup", root=True),
+        )
+    host = urlsplit(url).hostname
+    return "" if is_address(host) else f". The name {host} must resolve to that head's address in [heads] network"

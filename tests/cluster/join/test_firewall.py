@@ -17,8 +17,8 @@ from tests.support.heads.network import FIREWALLS
 SUBNETS = list(map(ip_network, ("10.0.0.0/8", "10.1.0.0/16", "fd00::/64")))
 
 
-def advise(own, other, network=""):
-    identity = SimpleNamespace(address=own, url="https://own:52390")
+def advise(own, other, network="", further=()):
+    identity = SimpleNamespace(address=own, addresses=(own, *further), url="https://own:52390")
     return advise_firewall(Config(heads=HeadsConfig(network=network)), identity, f"https://{other}:52390", SUBNETS)
 
 
@@ -39,6 +39,23 @@ def test_only_the_heads_get_access(own, other, network, sources):
     advice = str(advise(own, other, network))
     assert set(re.findall(r"ipv(\d) source address=(\S+)", advice)) == sources
     assert bool(advice) == bool(sources)
+
+
+@pytest.mark.parametrize(
+    ("other", "network", "further", "hint"),
+    [
+        ("10.1.0.1", "", ["192.0.2.2"], "set [heads] network"),
+        ("10.1.0.1", "", ["fd00::2"], "set [heads] network"),
+        ("head1", "eth1", ["192.0.2.2"], "The name head1 must resolve"),
+        ("10.1.0.1", "eth1", ["192.0.2.2"], ""),
+        ("10.1.0.1", "", ["10.1.0.200"], ""),
+        ("head1", "eth1", [], ""),
+    ],
+)
+def test_a_head_with_several_networks_first_doubts_the_network(other, network, further, hint):
+    before, _ = str(advise("10.1.0.2", other, network, further)).split(". Each head must accept")
+    assert hint in before
+    assert bool(before) == bool(hint)
 
 
 def test_the_rules_are_those_of_the_manual():

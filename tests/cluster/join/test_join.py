@@ -7,6 +7,7 @@ import errno
 import hashlib
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -27,6 +28,7 @@ from agent.peers.messages import PeerResponse
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tokens.store import TokenStore
 from agent.web.request.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from tests.support.fakes.clock import StillClock
@@ -85,6 +87,14 @@ def test_a_head_without_a_url_cannot_join() -> None:
         make_join_request(replace(OWN, url=None), PEER, datetime.now(UTC), witness=False)
 
 
+async def test_a_join_says_that_the_network_matches_no_address(tmp_path: Path) -> None:
+    addresses = HeadAddresses((), ("192.0.2.9", "fd00::9"), (), URL, allowed_addresses=(), network="eht1")
+    own = IdentityFiles(tmp_path, PEER, lambda: addresses).load_or_issue(datetime.now(UTC))
+    client = JoinClient(OtherAgent(OTHER), StillClock(), identity=lambda: own)
+    with pytest.raises(Unavailable, match=r"network = eht1 matches none .*: 192\.0\.2\.9, fd00::9"):
+        await client.fetch_cluster_info(invitation(_hash(CA.pem)))
+
+
 def invitation(ca_sha256: str) -> JoinParameters:
     return JoinParameters(URL, "hush", ca_sha256)
 
@@ -114,14 +124,14 @@ async def test_the_token_is_not_sent_to_an_impostor(wanted: str, code: str) -> N
 class Cluster:
     """A head of a cluster, and one that wants to join it."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, site_etcd: bool = False) -> None:
         self.store = InterleavedStore(backend="etcd")
         self.clock = StillClock()
         self.newcomer = OtherAgent(PEER)
         self.joining_url: str | None = None
         self.registry = HeadRegistry(self.store, ME, self.clock, shared=True)
         self.join_server = JoinServer(
-            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: self.joining_url, site_etcd=False
+            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: self.joining_url, site_etcd=site_etcd
         )
         self.request = make_join_request(OWN, PEER, self.clock.now(), witness=False)
 

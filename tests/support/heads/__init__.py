@@ -18,6 +18,8 @@ to one private bridge. This needs root. Several runs can be active at the same t
         three[0].signal(signal.SIGSTOP)                            # also: freeze, crash, kill_for_good
         heads.power_off(three[0])                                  # and power_on
 
+`multi_homed.py` boots heads with several networks.
+
 One process, the keeper, owns the namespaces of a run. It ends when the process that started it ends, and all heads end
 with it.
 """

@@ -35,6 +35,8 @@ class Network:
     _numbers: Iterator[int] = field(default_factory=lambda: iter(range(10, 255)))
     _lost: dict[tuple[str, str], float] = field(default_factory=dict)
     """The share of lost packets, by sender and receiver."""
+    _bridges: set[str] = field(default_factory=set)
+    """Those of `plug`."""
 
     def begin(self) -> None:
         """Create the bridge."""
@@ -60,6 +62,16 @@ class Network:
             self._do("nsenter", f"--net=/run/netns/{name}", "tee", "/proc/sys" + RESERVED, stdin=reserved_ports())
             self.addresses[name] = address
         return self.addresses[name]
+
+    def plug(self, name: str, interface: str, addresses: Sequence[str]) -> None:
+        """Give a machine a further interface. Those with the same name share a bridge, which the faults spare."""
+        if interface not in self._bridges:
+            self._ip(f"link add {interface} up type bridge")
+            self._bridges.add(interface)
+        port = f"{interface}-{self.addresses[name].rpartition('.')[2]}"
+        self._ip(f"link add {port} up master {interface} type veth peer name {interface} netns {name}")
+        additions = (f"addr add {address} dev {interface}{' nodad' if ':' in address else ''}" for address in addresses)
+        self._ip(*additions, f"link set {interface} up", inside=name)
 
     def remove(self, name: str) -> None:
         """Remove a machine."""
