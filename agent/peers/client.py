@@ -145,7 +145,7 @@ class HttpPeerClient(PeerClient):
             raise Unavailable(
                 Message("{} cannot be reached: its record has no url", advice.head(uid, "head ")), code="unreachable"
             )
-        if not parse_cas(record.ca_pem or ""):
+        if not _has_ca(record.ca_pem or ""):
             raise Unavailable(
                 Message(
                     "{} cannot be reached: its record has no ca_pem, or no CA certificate in it",
@@ -165,3 +165,8 @@ class HttpPeerClient(PeerClient):
         authenticate_server(certificate, uid, record, self._clock.now())
         if certificate is not None:
             self._certificate_ends[uid] = certificate.expires_at
+
+
+@lru_cache(maxsize=32)
+def _has_ca(ca_pem: str) -> bool:
+    return bool(parse_cas(ca_pem))

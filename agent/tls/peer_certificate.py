@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Self
+from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -14,6 +14,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec import Struct
 
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, is_ca, parse_cas
+
+_CACHE_SIZE = 32
+"""Each request between heads has a new connection, with one of few certificates. The keys are their whole contents."""
 
 
 class ValidityPeriod(Struct, frozen=True):
@@ -73,22 +76,28 @@ class PeerCertificate:
         self.key_sha256 = key_sha256(certificate)
         self.expires_at = certificate.not_valid_after_utc
 
-    @classmethod
-    def from_der(cls, der: bytes) -> Self | None:
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def from_der(der: bytes) -> PeerCertificate | None:
         """Parse a DER certificate. None if it is invalid, although TLS accepted it."""
         try:
-            return cls(x509.load_der_x509_certificate(der))
+            return PeerCertificate(x509.load_der_x509_certificate(der))
         except CERTIFICATE_ERRORS:
             return None
 
     def validity_periods(self, ca_pem: str) -> Sequence[ValidityPeriod]:
         """Return one period for each CA of `ca_pem` that issued the certificate directly."""
-        own = x509.load_der_x509_certificate(self._der)
-        return tuple(
-            ValidityPeriod(
-                max(own.not_valid_before_utc, ca.not_valid_before_utc),
-                min(own.not_valid_after_utc, ca.not_valid_after_utc),
-            )
-            for ca in parse_cas(ca_pem)
-            if is_issued_by(own, ca)
+        return _find_validity_periods(self._der, ca_pem)
+
+
+@lru_cache(_CACHE_SIZE)
+def _find_validity_periods(der: bytes, ca_pem: str) -> tuple[ValidityPeriod, ...]:
+    own = x509.load_der_x509_certificate(der)
+    return tuple(
+        ValidityPeriod(
+            max(own.not_valid_before_utc, ca.not_valid_before_utc),
+            min(own.not_valid_after_utc, ca.not_valid_after_utc),
         )
+        for ca in parse_cas(ca_pem)
+        if is_issued_by(own, ca)
+    )

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import operator
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -20,6 +22,7 @@ from agent.config import LiveConfig
 from agent.copies import compat
 from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.holders.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnInventory
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import HeadAnswer
 from agent.heads.sole_files import SoleFiles
 from agent.peers.head_status import ClusterView, HeadState
@@ -90,6 +93,9 @@ class HolderSurveyor:
         self._must_save = asyncio.Event()
         self._last = FileView("")
         self._surveyed_at = 0.0
+        self._asked_all_at = -math.inf
+        self._named: Mapping[str, NamedFile] | None = None
+        """The files that objects named at the last background survey."""
 
     @property
     def last(self) -> FileView:
@@ -112,9 +118,14 @@ class HolderSurveyor:
         with suppress(Unavailable):  # The database has a finding of its own.
             await self.survey(LONG_TIMEOUT)
 
-    async def survey(self, timeout: float = QUICK_TIMEOUT) -> FileView:
-        """Ask all heads now. One that does not answer in time is unknown. Raises Unavailable without the members."""
+    async def survey(self, timeout: float = QUICK_TIMEOUT, *, current: Collection[str] = ()) -> FileView:
+        """Ask all heads now. One that does not answer in time is unknown. Raises Unavailable without the members.
+
+        The last answers of the heads in `current` still hold, so they are not asked while they are up.
+        """
         members = self._members()
+        if not current:
+            self._asked_all_at = self._clock.monotonic()
         statuses = self._head_states().statuses
         await self._load()
         heads = {  # A head without a version has no agent.
@@ -125,13 +136,16 @@ class HolderSurveyor:
         others = [uid for uid in heads if uid != members.self_uid]
         states = {uid: statuses[uid].state for uid in others if uid in statuses}
         up_on_0_2 = [uid for uid in others if compat.runs_0_2(heads[uid]) and states.get(uid) is HeadState.UP]
+        settled = {uid for uid in current if uid in self._answers and states.get(uid) is HeadState.UP}
+        asked = [uid for uid in others if uid not in settled]
 
         (own, lacking_on_0_2), reasons_of_others = await asyncio.gather(
             self._ask_self_and_0_2(up_on_0_2, timeout, has_store=members.self_uid in heads),
-            asyncio.gather(*(self._ask(uid, heads[uid], states.get(uid), timeout) for uid in others)),
+            asyncio.gather(*(self._ask(uid, heads[uid], states.get(uid), timeout) for uid in asked)),
         )
         # For each head, why it has not answered, or None.
-        reasons = dict(zip(others, reasons_of_others, strict=True))
+        reasons: dict[str, str | None] = dict.fromkeys(settled)
+        reasons.update(zip(asked, reasons_of_others, strict=True))
         reasons[members.self_uid] = own.reason
         self._answers = {uid: answer for uid, answer in self._answers.items() if uid in others}
         if self._is_worth_saving(reasons):
@@ -179,8 +193,23 @@ class HolderSurveyor:
         await loops.run_unwatched("saving of surveys", INTERVAL, self._save, wake=self._must_save)
 
     async def _refresh(self) -> Pause:
-        await self.refresh()
+        with suppress(Unavailable):  # The database has a finding of its own.
+            await self.survey(LONG_TIMEOUT, current=await self._list_current())
         return Pause(INTERVAL, rest=MIN_PAUSE + PAUSE_PER_FILE * len(self.last.filenames))
+
+    async def _list_current(self) -> list[str]:
+        """Return the heads whose last answer is recent, and about the same files.
+
+        Each step of a join and each change of the quorum wakes the surveys of all heads at once, but changes no file.
+        """
+        before = self._named
+        self._named = None
+        with suppress(Unavailable):
+            self._named = await self._own.list_named()
+        is_same = before is not None and await asyncio.to_thread(operator.eq, before, self._named)
+        if not is_same or self._clock.monotonic() - self._asked_all_at >= INTERVAL:
+            return []
+        return [uid for uid, answer in self._last.heads.items() if answer.answered]
 
     async def _save(self) -> Pause:
         answers = dict(self._answers)
