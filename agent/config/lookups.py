@@ -1,6 +1,7 @@
 """Looks up users and groups for a command, with a timeout: they may come from a directory service that hangs.
 
-The C library has no timeout, and `os.getgrouplist` even blocks all threads. So getent(1) makes the calls.
+The C library has no timeout, and `os.getgrouplist` even blocks all threads. So getent(1) makes the calls,
+unless /etc/passwd or /etc/group has the answer.
 A directory that is down finds nothing, so None does not prove that an entry is gone.
 """
 
@@ -34,8 +35,8 @@ class Account(NamedTuple):
 
 def find_user(user: str | int) -> Account | None:
     """Return the user with a name or a number. Raises LookupTimeout."""
-    fields = _getent(f"the user {user}", "passwd", str(user)).split(":")
-    return Account(fields[0], int(fields[2]), int(fields[3])) if fields[3:] else None
+    local = [account for account in _parse_users(_read("/etc/passwd")) if user in (account.name, account.uid)]
+    return next(iter(local or _parse_users(_getent(f"the user {user}", "passwd", str(user)))), None)
 
 
 def list_groups(user: str) -> list[int]:
@@ -45,12 +46,14 @@ def list_groups(user: str) -> list[int]:
 
 def find_group_name(gid: int) -> str | None:
     """Return the name of a group. Raises LookupTimeout."""
-    return _getent(f"the group {gid}", "group", str(gid)).partition(":")[0] or None
+    local = next((name for name, number in read_local_groups().items() if number == gid), None)
+    return local or _getent(f"the group {gid}", "group", str(gid)).partition(":")[0] or None
 
 
 def find_group_id(name: str) -> int | None:
     """Return the number of a group. Raises LookupTimeout."""
-    return _parse_groups(_getent(f"the group {name}", "group", name)).get(name)
+    local = read_local_groups()
+    return local[name] if name in local else _parse_groups(_getent(f"the group {name}", "group", name)).get(name)
 
 
 def find_directory_group_id(name: str) -> int | None:
@@ -69,9 +72,16 @@ def read_local_groups() -> dict[str, int]:
     return _parse_groups(_read("/etc/group"))
 
 
+def _parse_users(text: str) -> list[Account]:
+    entries = re.findall(r"(?m)^([^:\n]+):[^:\n]*:([0-9]+):([0-9]+):", text)
+    return [Account(name, int(uid), int(gid)) for name, uid, gid in entries]
+
+
 def _parse_groups(text: str) -> dict[str, int]:
-    entries = re.findall(r"(?m)^([^:\n]+):[^:\n]*:([0-9]+)", text)
-    return {name: int(gid) for name, gid in reversed(entries)}  # The first entry of a name counts.
+    groups: dict[str, int] = {}
+    for name, gid in re.findall(r"(?m)^([^:\n]+):[^:\n]*:([0-9]+)", text):
+        groups.setdefault(name, int(gid))  # The first entry of a name counts.
+    return groups
 
 
 def _read(path: str) -> str:

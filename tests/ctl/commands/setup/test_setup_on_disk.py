@@ -71,7 +71,7 @@ def remove(**options):
     setup.setup(Namespace(remove=True, display=display, config="{CONFIG}", **unset | options))
 
 def prepare(boot, store):
-    user = Namespace(pw_uid={AGENT_UID}, pw_gid={AGENT_UID})
+    user = Namespace(uid={AGENT_UID}, gid={AGENT_UID})
     storage_directories._prepare_boot_directory(Path(boot), Path(store), user)
 
 os.chroot(sys.argv[1])
@@ -206,6 +206,7 @@ def test_the_place_of_a_missing_disk_gets_no_directory_and_no_owner(
 @pytest.mark.parametrize(("content", "group"), [("lost+found", AGENT_UID), ("images", 0)])
 def test_only_an_empty_store_is_given_to_the_agents_group(tmp_path: Path, content: str, group: int) -> None:
     configure(tmp_path)
+    tmp_path.chmod(0o755)
     store = make_directory(tmp_path / "store")
     make_directory(store / content)
     assert run_in(tmp_path, "create()") == ""
