@@ -141,6 +141,7 @@ class Month:
             head.uid = uid(head)
             she.types("usermod", head)
         assert "nginx" in she.runs("cw-headctl services", one, user=OPERATOR)
+        she.skips("cw-headctl doctor", because="tests/packaging/test_directory.py has a directory service")
         she.skips("install -m", "cw-adminctl", "--platform-url", "accept-empty", because="these heads have no platform")
         for head in self.all:
             she.edits(head, "[files]\nmin_age = 2s")
