@@ -103,5 +103,8 @@ def _explain_cut(voters: Sequence[EtcdMemberStatus], needed: int, broken: Links)
 
 
 def _describe_unheard(voter: EtcdMemberStatus) -> Message:
-    template = "the answers of the etcd of {} do not arrive, as when a firewall closes its port {}"
-    return Message(template, advice.head(voter.head_uid), voter.peer_url.rpartition(":")[2])
+    return Message(
+        "the answers of the etcd of {} do not arrive, as when a firewall closes its port {}",
+        advice.head(voter.head_uid),
+        voter.peer_url.rpartition(":")[2],
+    )

@@ -42,7 +42,7 @@ def make_admin_group_local() -> list[str]:
     done = subprocess.run(add.words, capture_output=True, text=True, errors="replace", check=False)
     added = lookups.read_local_groups().get(ADMIN_GROUP)
     if added is None:
-        raise CliError(Message("`{}` did not add the group: {}", add, " ".join(done.stderr.split())))
+        raise CliError(Message("cannot add the group ({}) with `{}`", " ".join(done.stderr.split()), add))
     return [f"Added the group {ADMIN_GROUP} to /etc/group, with the number {added}"]
 
 
