@@ -19,6 +19,9 @@ from agent.doctor.wire import ReportFields
 
 
 def build_doctor(
+    *,
+    live: LiveConfig,
+    clock: Clock,
     disks: Disks,
     loops: Loops,
     checks: Sequence[DoctorCheck],
@@ -26,12 +29,19 @@ def build_doctor(
     merge: Callable[[Sequence[Finding]], Sequence[Finding]],
     former_id: FormerId,
     is_absence_planned: Callable[[str], bool],
-    live: LiveConfig,
-    clock: Clock,
-    starvation: StarvationMeter,
     is_majority_up: Callable[[], bool],
+    starvation: StarvationMeter,
 ) -> Doctor:
-    """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
+    """Build the doctor with its files in the state directory. Its layer is below `Runtime`, so it takes the parts.
+
+    `checks` are those of all features, in the order of the report.
+    `head_info` returns the fields of the report that need no check.
+    `merge` replaces findings that have one cause by one finding.
+    `former_id` returns the ID that a finding had in earlier releases.
+    `is_absence_planned` tells whether the head with a uid is in maintenance, or in a stop that it has announced.
+    `is_majority_up` tells whether the agents run etcd, and most heads are up.
+    `starvation` measures whether the agent lacks processor time or memory.
+    """
     ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
     finding_log = FindingLog(JsonStateFile(disks, live.config.state.directory / STATE_FILE), is_absence_planned)
     checks = adapt_checks(checks, live.mode)
