@@ -2,8 +2,8 @@
 
 Each pass looks at the present state and does the next step. So a crash at any moment only interrupts a pass.
 
-No variable holds the state. A pass derives it from etcd's list of members, the peer URL in this head's record, the
-member's name in `Membership`, and its data. The steps in capitals are those of `next_own_member_step`.
+A pass derives the member's state from etcd's list of members, the peer URL in this head's record, the member's name
+in `Membership`, its data, and how long it has been silent. The steps in capitals are those of `next_own_member_step`.
 
     state     condition                           step                                      next state
     absent    not listed, no current peer URL     OFFER: publish the URL, if etcd can run   offered
@@ -27,6 +27,9 @@ These states of the head take precedence, in this order:
     no list    the list of members is unreadable   run the member if it has data, end the pass
     no record  this head is not among the heads    WAIT while its member is listed, then STOP
     leaving    `remove_own_member` was called      WAIT: that call withdraws the URL, and stops the removed member
+
+`_run_member` keeps five fields from pass to pass: `_silence`, `_outdated_url`, `_refusal`, `_start_cooldown` and
+`problem`. They are only in memory. After a restart of the agent, the next pass fills them, and the times count anew.
 """
 
 from __future__ import annotations
@@ -115,7 +118,7 @@ class MemberSupervisor:
         self.wake_event = asyncio.Event()
         """Starts the next pass."""
         self.problem: Text | None = None
-        """Why this head's member does not run although it should."""
+        """Why this head's member does not run although it should. The doctor reports it."""
         self._config = config
         self._uid = config.head.uid
         self._directory = directory
@@ -130,13 +133,16 @@ class MemberSupervisor:
         self.answers = PeerAnswers(registry, self._signatures, peer_files)
         self.eviction = EvictionCheck(registry, store, self._signatures, clock)
         self._gives_up_member = False
+        """The state `leaving`."""
         self._silence = Silence(clock)
+        """How long the member has not answered. After READY_TIMEOUT it is reported, and after REPLACE_AFTER lost."""
         self._pace = PassPace(clock)
         self._outdated_url: str | None = None
-        """The client URL of this head's member while it works with former settings, and waits for its restart."""
+        """The member's client URL while it works with former settings. Requests go there until its planned restart."""
         self._refusal: str | None = None
-        """Why the unit has refused the last start."""
+        """Why the unit has refused the last start. Meanwhile, the member's silence does not make it lost."""
         self._start_cooldown = Cooldown(clock, REFUSED_START_INTERVAL)
+        """Delays the next start after a refusal."""
         self._version_cooldown = Cooldown(clock, VERSION_INTERVAL)
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, registry, store, clock
