@@ -77,7 +77,7 @@ def screen(head: Head) -> list[str]:
 
 def install(head: Head) -> str:
     """As the page says; what it prints of the agent."""
-    output = types(head, f"apt-get install ./{NAME}_{__version__}-1_amd64.deb", more=" --yes")
+    output = types(head, f"apt-get install ./{NAME}_{__version__}-1_*.deb", more=" --yes")
     return "\n".join(line for line in output.splitlines() if line.startswith(NAME))
 
 
