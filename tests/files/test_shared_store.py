@@ -199,6 +199,7 @@ async def test_a_named_file_can_be_removed_and_all_is_well_an_hour_after_the_oth
 )
 async def test_status_has_the_next_step_for_a_trash_that_cannot_be_used(tmp_path, monkeypatch, error, advice):
     async with image_site(tmp_path) as head:
+        await head.files.scan()  # The doctor waits for the first scan.
         monkeypatch.setattr(TrashDirectory, "prepare", Mock(side_effect=error))
         (finding,) = [one for one in (await head.data("GET", "/head/doctor"))["findings"] if one["check"] == "files"]
     assert re.match(advice, finding["todo"])

@@ -17,6 +17,9 @@ from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer, no_sole_files
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 pytestmark = pytest.mark.uid0
 

@@ -42,6 +42,7 @@ async def test_an_iso_without_a_filename_stays_and_the_cleanup_goes_on(platform_
     assert {file["filename"]: file["reason"] for file in answer["meta"]["kept"]} == {
         ISO: "may be the file of repository el7, whose iso has a checksum but no filename"
     }
+    await platform_head.agent.files.service.scan()  # The doctor waits for the first scan.
     findings = (await platform_head.data("GET", "/head/doctor"))["findings"]
     assert not [finding for finding in findings if "has no file" in finding["detail"]]
 

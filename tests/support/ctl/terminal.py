@@ -12,11 +12,11 @@ import struct
 import subprocess
 import sys
 import termios
-import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from time import monotonic  # Imported by name, so that `virtual_time` does not stop the timeouts.
 from unittest import mock
 
 from agent.ctl.__main__ import main
@@ -35,9 +35,9 @@ class Session:
 
     def expect(self, text: str) -> str:
         """Wait until the command has printed this text. Return its output."""
-        end = time.monotonic() + TIMEOUT
+        end = monotonic() + TIMEOUT
         while text not in self.output:
-            assert time.monotonic() < end, f"{text!r} was never written: {self.output!r}"
+            assert monotonic() < end, f"{text!r} was never written: {self.output!r}"
             assert self._read(), f"it ended without {text!r}: {self.output!r}"
         return self.output
 
@@ -51,9 +51,9 @@ class Session:
 
     def wait(self) -> int:
         """Wait until the command ends. Return its exit status, or minus the number of the signal that ended it."""
-        end = time.monotonic() + TIMEOUT
+        end = monotonic() + TIMEOUT
         while self._read():
-            assert time.monotonic() < end, f"it does not end: {self.output!r}"
+            assert monotonic() < end, f"it does not end: {self.output!r}"
         return self.process.wait(TIMEOUT)
 
     def _read(self) -> bool:

@@ -11,6 +11,9 @@ from agent.ctl.display.errors import ExitStatus
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, ctl
 from tests.support.ctl.scripted_agent import ok, refused, scripted
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 YES = ok({"uid": ONE, "ok": True, "obstacle": None, "reason": "it is the only head"})
 NO = ok({"uid": ONE, "ok": False, "obstacle": "last-head", "reason": "no other head is up"})

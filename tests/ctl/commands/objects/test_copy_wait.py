@@ -14,6 +14,9 @@ from agent.ctl.display.errors import CliError
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, scripted
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 FIELDS = {"uid": "a" * 32, "name": "a", "content": {"filename": "f"}}
 ADVICE = advice.Message("it is full. Run: {}", advice.ctl("files", "empty-trash"))

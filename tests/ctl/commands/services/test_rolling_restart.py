@@ -42,6 +42,9 @@ from tests.support.ctl.running import (
 )
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
+from tests.support.ctl.virtual_time import virtual_time
+
+__all__ = ["virtual_time"]
 
 SECOND = 1_000_000
 STARTED_AGAIN = {"since": 2 * SECOND}
