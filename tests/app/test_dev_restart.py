@@ -7,10 +7,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.agents.dev_agent import CHECKOUT, TIMEOUT
 
 RESTARTING_DAEMON = """
 import asyncio, os, signal, sys
+import pytest
 from agent.app.dev import run_dev
 
 def send(moment):
@@ -53,6 +56,7 @@ RUNS = {
 }
 
 
+@pytest.mark.release
 def test_a_signal_ends_the_restarts_and_removes_the_temporary_directory(tmp_path: Path) -> None:
     cases = {f"{name} {moment}": runs for name in ("SIGINT", "SIGTERM") for moment, runs in RUNS.items()}
 

@@ -171,6 +171,7 @@ async def test_an_uploaded_file_arrives_everywhere_without_a_command(heads: list
     assert not copied.at(two).exists()
 
 
+@pytest.mark.release
 async def test_sync_fetches_other_files_once(heads: list[Daemon]) -> None:
     one, two, _ = heads
     wanted = [File(name="a b/c&d/é%20.img"), File(name="old", algorithm="sha1"), File(name="bare", algorithm=None)]
@@ -187,6 +188,7 @@ async def test_sync_fetches_other_files_once(heads: list[Daemon]) -> None:
     assert (await files(two, "verify")).stdout == "3 files: 2 intact, 1 without a recorded checksum.\n"
 
 
+@pytest.mark.release
 async def test_sync_says_why_no_head_can_send_a_file(heads: list[Daemon]) -> None:
     one, two, three = heads
     file = File(name="nowhere.img")
@@ -199,6 +201,7 @@ async def test_sync_says_why_no_head_can_send_a_file(heads: list[Daemon]) -> Non
     assert (await files(two, "sync", "--rate", "5")).returncode == 2
 
 
+@pytest.mark.release
 async def test_a_directory_does_not_stop_a_sync(heads: list[Daemon]) -> None:
     one, two, _ = heads
     file = File(name="beside.img")
@@ -259,6 +262,7 @@ async def test_a_copy_that_is_too_long_does_not_count_as_whole(heads: list[Daemo
     await eventually(lambda: holders(two, file), lambda seen: seen["damaged"] == [two.uid], seconds=LONG)
 
 
+@pytest.mark.release
 async def test_a_damaged_copy_that_is_in_use_is_replaced_later_without_a_second_transfer(heads: list[Daemon]) -> None:
     one, two, _ = heads
     file = File(name="mounted.img")
@@ -284,6 +288,7 @@ async def test_another_source_follows_a_damaged_one(heads: list[Daemon]) -> None
     await file.arrives(three)
 
 
+@pytest.mark.release
 async def test_a_file_comes_from_the_own_trash(heads: list[Daemon]) -> None:
     one, two, _ = heads
     good, bad = File(name="trashed.img"), File(name="spoilt.img")
@@ -297,6 +302,7 @@ async def test_a_file_comes_from_the_own_trash(heads: list[Daemon]) -> None:
     assert [file.at(two).read_bytes() for file in (good, bad)] == [good.content, bad.content]
 
 
+@pytest.mark.release
 async def test_a_repair_uses_each_place_with_the_right_bytes(heads: list[Daemon]) -> None:
     one, two, three = heads
     mine, theirs, twin = File(name="mine.img"), File(name="theirs.img"), File(name="twin.img")
@@ -315,6 +321,7 @@ async def test_a_repair_uses_each_place_with_the_right_bytes(heads: list[Daemon]
     assert all(file.at(two).read_bytes() == file.content for file in (mine, theirs, twin))
 
 
+@pytest.mark.release
 async def test_a_kernel_does_not_wait_for_an_unused_image_in_transfer(heads: list[Daemon]) -> None:
     one, two, _ = heads
     await configured(two, fetch_rate="64K")
@@ -349,6 +356,7 @@ async def test_only_a_head_with_its_certificate_gets_files_and_only_regular_ones
         assert answer.status == 403
 
 
+@pytest.mark.release
 @pytest.mark.leases
 async def test_the_reserve_stops_a_fetch_and_the_replaced_file_stays(heads: list[Daemon]) -> None:
     one, two, _ = heads
@@ -368,6 +376,7 @@ async def test_the_reserve_stops_a_fetch_and_the_replaced_file_stays(heads: list
     await eventually(lambda: kept(two), lambda reasons: reasons[old.name] == "unreferenced", seconds=LONG)
 
 
+@pytest.mark.release
 async def test_a_transfer_ends_with_its_record(heads: list[Daemon]) -> None:
     one, two, _ = heads
     await configured(two, fetch_rate="64K")

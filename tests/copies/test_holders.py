@@ -101,6 +101,7 @@ async def test_an_inventory_is_sent_again_only_after_a_change(heads: ThreeStores
     assert (await heads.surveyor[ONE].survey()).of("a").present == (TWO,)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("count", "length"), [(MAX_FILES + 1, 6), (3000, 4000)])
 def test_an_inventory_is_bounded_and_keeps_the_missing_files(count: int, length: int) -> None:
     names = [str(number).zfill(length) for number in range(count)]

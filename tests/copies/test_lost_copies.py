@@ -60,6 +60,7 @@ def test_to_go_back_to_a_changed_file_is_a_warning(heads: list[StoreHead], *, is
     assert warning.startswith("old.img has a new checksum. It had sha256:")
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("has_other_name", [False, True])
 def test_the_trash_keeps_what_can_repair_a_copy(heads: list[StoreHead], *, has_other_name: bool) -> None:
     head = heads[0]

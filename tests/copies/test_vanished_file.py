@@ -8,6 +8,7 @@ from tests.copies.three_heads import three_heads
 from tests.support.logs import log_lines
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("restarts", [False, True])
 def test_only_a_second_fetch_is_a_warning(tmp_path, restarts):
     def sync():

@@ -35,6 +35,7 @@ async def causes(head):
     return {finding.get("cause") for finding in (await head.data("GET", "/head/doctor"))["findings"]}
 
 
+@pytest.mark.release
 @pytest.mark.root
 async def test_no_command_succeeds_on_a_read_only_store(tmp_path):
     head = LocalHead(tmp_path)
@@ -125,6 +126,7 @@ async def test_a_slot_of_root_shows_before_any_deletion(root, files):
         assert [file.access for file in await files.list_trash()] == [SlotAccess.WRITABLE]
 
 
+@pytest.mark.release
 @pytest.mark.root
 async def test_a_failure_outlasts_a_restart_but_not_its_repair(tmp_path):
     head = LocalHead(tmp_path)

@@ -206,6 +206,7 @@ async def test_removed_files_can_be_listed_restored_and_deleted(
     assert (await _ask(http, "GET", "trash"))[1]["data"] == []
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(
     ("body", "expected"),
     [

@@ -62,6 +62,7 @@ async def test_a_removal_is_refused_if_its_body_asks_for_less(head: LocalHead) -
     assert not (head.store / "old.iso").exists()
 
 
+@pytest.mark.release
 async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_status(head: LocalHead) -> None:
     assert await failures(head) == {}
     assert "boot configuration boot still boots it" in await warnings(head, "DELETE", "/image/compute")

@@ -168,6 +168,7 @@ async def list_warnings(head):
     ]
 
 
+@pytest.mark.quick_cases(1)
 async def test_both_heads_warn_and_only_a_stranger_stops_a_cleanup(sharing):
     one, two, is_cluster = sharing
     for head, other in (one, TWO), (two, ONE):
@@ -181,6 +182,7 @@ async def test_both_heads_warn_and_only_a_stranger_stops_a_cleanup(sharing):
     assert (one.store / "old.iso").exists() != is_cluster
 
 
+@pytest.mark.quick_cases(1)
 async def test_a_named_file_can_be_removed_and_all_is_well_an_hour_after_the_other_head_has_left(sharing):
     one, _, _ = sharing
     assert len(await one.data("POST", "/head/files/remove", {"filenames": ["old.iso"]})) == 1

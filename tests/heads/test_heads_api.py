@@ -129,6 +129,7 @@ async def test_this_head_is_not_deleted(http: aiohttp.ClientSession, uid: str) -
     assert "/database/leave" in answer["reason"]
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("raw", [b"", b"{", b"[]", b"5", b'"x"', b"null", b"\xff", b'{"a":' * 5000, b'{"uid": NaN}'])
 @pytest.mark.parametrize("method", ["POST", "PATCH", "PUT"])
 async def test_a_body_must_be_an_object(http: aiohttp.ClientSession, raw: bytes, method: str) -> None:

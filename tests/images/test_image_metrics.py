@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import pytest
+
 from agent.copies.metrics import copy_metrics
 from agent.images.metrics import image_metrics
 from agent.images.usage.watch import count_objects
@@ -31,6 +33,7 @@ async def scrape(heads: ThreeStores, uid: str, counts=None, usage=None) -> dict[
     }
 
 
+@pytest.mark.release
 async def test_the_copies_of_this_head_are_counted() -> None:
     heads = ThreeStores()
     for name, uids in {"sole": [ONE], "shared": [ONE, TWO], "elsewhere": [TWO], "lost": [], "empty": [TWO]}.items():

@@ -23,6 +23,7 @@ def error(padding=""):
     return encode_json({"success": False, "reason": str(reason), "code": "no-space", "steps": reason.steps})
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("padding", ["", " long" * 200], ids=["short", "truncated"])
 async def test_the_error_of_a_member(tmp_path, padding):
     ca = authority()

@@ -7,6 +7,8 @@ import pytest
 from tests.support.agents.daemon import WITHOUT_SERVICES, configure, ready
 from tests.support.keys.ssh import pair
 
+pytestmark = pytest.mark.release
+
 OTHER = "9" * 32
 KEY = {"ssh_public": pair("ed25519", 9).public}
 CONSTANTS = {"generation": 1, "edition": 0, "joined_with": []}

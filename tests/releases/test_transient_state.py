@@ -57,6 +57,7 @@ def test_the_release_that_introduced_this_state_has_recorded_it():
     assert {"495157ef-single", "495157ef-etcd"} <= set(map(archive_id, WITH_SECRET))
 
 
+@pytest.mark.release
 def test_the_backups_keep_their_marks(archive, clock, tmp_path):
     old = expected(archive)
     directory = BackupDirectory(unpack_state(archive, tmp_path) / "backups", clock.now)

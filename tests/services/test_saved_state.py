@@ -177,6 +177,7 @@ async def test_the_condition_is_named_when_a_start_is_skipped(machine: Machine) 
         await wait_for(lambda: "ConditionPathExists=/late" in supervisor.events.services[0].reason)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("group", [GROUP, "middle.service"])
 async def test_a_failed_part_outside_the_patterns_is_known_until_its_reset(machine: Machine, group: str) -> None:
     def failed_parts(supervisor: Supervisor) -> list[str]:
@@ -214,6 +215,7 @@ async def current_row(supervisor: Supervisor, name: str) -> Service:
     return next(row for row in supervisor.events.services if row.unit == name)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("end", "state"), [("gives up", "unhealthy"), ("unbound", "unhealthy"), ("stop", "ready")])
 async def test_the_verdict_on_a_failed_part_lasts_until_its_next_run(machine: Machine, end: str, state: str) -> None:
     systemd = machine.systemd
@@ -277,6 +279,7 @@ CLEAN_STOPS = {
 }
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("case", CLEAN_STOPS)
 async def test_a_clean_stop_of_a_part_counts_if_a_crash_has_caused_it(machine: Machine, case: str) -> None:
     part, steps, state = CLEAN_STOPS[case]
@@ -369,6 +372,7 @@ async def test_a_supervised_part_is_reported_if_its_bound_unit_has_crashed(machi
         assert (await current_row(second, name)).level == level
 
 
+@pytest.mark.release
 async def test_a_stop_after_a_failure_is_logged_as_no_planned_restart_and_no_unclean_stop(machine: Machine) -> None:
     systemd = machine.systemd
     await start_group(systemd, other := f"clusterware-{INSTANCE}")

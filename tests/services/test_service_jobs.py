@@ -112,6 +112,7 @@ async def machine(tmp_path):
     bus.stop()
 
 
+@pytest.mark.release
 async def test_a_timeout_at_the_start_of_a_restart_only_delays_it(machine):
     async with machine.agent():
         machine.fail_at("end of a decision", TimedOut("systemd is slow"), times=[2])

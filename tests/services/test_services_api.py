@@ -323,6 +323,7 @@ async def test_all_listed_services_can_be_started(setting: Setting) -> None:
     assert setting.systemd.calls.count("StartUnit") == len(names) - 1
 
 
+@pytest.mark.release
 async def test_all_listed_services_can_be_enabled_and_started(setting):
     etcd = f"{AGENT}-etcd"
     setting.systemd.install(f"{AGENT}.service", Spec(), state="enabled")

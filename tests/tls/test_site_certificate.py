@@ -129,6 +129,7 @@ async def test_invalid_site_certificate_is_not_used_and_logged_once(site: Site, 
     assert site.certificate.problem is None
 
 
+@pytest.mark.release
 async def test_the_site_certificate_may_have_an_rsa_key(site: Site) -> None:
     command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout site.key -out site.pem -subj /CN=a"
     arguments = [*command.split(), "-addext", "subjectAltName=DNS:rsa.example.org"]

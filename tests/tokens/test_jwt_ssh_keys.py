@@ -28,6 +28,7 @@ def maker(path: Path, who: ClusterMembers) -> JwtMaker:
     return JwtMaker(DISKS, path, Roster(who), StillClock())
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("arguments", ["-t ed25519", "-t rsa -b 2048", "-t rsa -b 2048 -m PEM", "-t ecdsa -b 384"])
 async def test_token_is_valid_for_each_type_of_ssh_key(tmp_path: Path, arguments: str) -> None:
     path = tmp_path / "ssh_host_key"

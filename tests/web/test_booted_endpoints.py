@@ -16,6 +16,8 @@ from tests.support.heads import Head, Host
 from tests.support.heads.head import wait_for
 from tests.support.keys import pki
 
+pytestmark = pytest.mark.release
+
 PEER = "p" * 32
 
 
@@ -70,7 +72,6 @@ def test_the_public_routes_are_open_under_both_prefixes(stranger: Caller) -> Non
         assert stranger.ask("GET", path)[0] == stranger.ask("GET", f"/api/v1{path}")[0] == 200
 
 
-@pytest.mark.release
 def test_every_documented_operation_refuses_a_stranger_in_order(stranger: Caller) -> None:
     paths: dict[str, dict[str, Any]] = stranger.ask("GET", "/openapi.json")[1]["paths"]
     for path, operations in paths.items():
@@ -157,7 +158,6 @@ def test_head_and_options_and_wrong_methods(stranger: Caller) -> None:
     assert stranger.ask("GET", "/nonsense")[0] == 404
 
 
-@pytest.mark.release
 @pytest.mark.fetched("kernel/vmlinuz")
 def test_files_live_while_they_are_referred_to(fresh: Callable[[], Head]) -> None:
     one = fresh()

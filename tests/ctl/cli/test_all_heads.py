@@ -205,6 +205,7 @@ def test_a_head_is_not_cleaned_of_what_the_head_before_it_has_removed(tmp_path: 
     assert changed_heads(agent, "POST /database/clean") == [None]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("words", ["heads", "--all-heads files rm --dry-run", "--all-heads files rm --yes"])
 def test_a_terminal_sorts_the_heads_by_name_and_a_pipe_by_uid(tmp_path, words):
     names = dict(zip(sorted(THREE_HEADS), ["rack10", "rack1", "rack2"], strict=True))

@@ -100,6 +100,7 @@ def test_off_a_terminal_a_change_needs_yes(tmp_path: Path, command: str, plan: s
     assert agent.routes.count(route) == 1
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("command", "answer", "status"),
     [

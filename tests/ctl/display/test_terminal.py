@@ -157,6 +157,7 @@ def test_a_command_works_without_a_standard_stream(tmp_path: Path, closed: str) 
         assert subprocess.run(["sh", "-c", command], cwd=ROOT, capture_output=True, check=False).returncode == 0
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("has_grown", [True, False])
 @pytest.mark.parametrize(
     ("command", "listing", "removal", "word"),

@@ -79,6 +79,7 @@ async def power_off(head):
     await head.etcd.end(signal.SIGKILL)
 
 
+@pytest.mark.release
 async def test_concurrent_maintenance_requests_to_a_single_head_do_not_interfere(tmp_path):
     async with LocalHead(tmp_path).running() as head:
         await check_maintenance(head)

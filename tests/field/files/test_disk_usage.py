@@ -183,6 +183,7 @@ async def test_references_lists_what_only_a_command_line_names(local):
     assert sorted(use["filename"] for use in uses) == ["a.iso", "i0", "k0", "live.img"]
 
 
+@pytest.mark.release
 async def test_the_refusal_of_a_directory_names_the_option_that_applies(local):
     files = [put(local.store, f"{top}/{top}-tool.rpm") for top in ("el6", "el7", "el8", "el9")]
     local.set("files", keep=("el8",))

@@ -90,6 +90,7 @@ def _swapping(path: Path) -> Iterator[None]:
 USES = (_reading, _writing, _reading_directly, _mapping, _executing, _loop_mounting, _swapping)
 
 
+@pytest.mark.quick_cases(7)
 @pytest.mark.parametrize(
     ("disk", "use"),
     [(disk, use) for disk in TYPES for use in USES if (disk, use) != ("tmpfs", _swapping)],  # it has no swap files

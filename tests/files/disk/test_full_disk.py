@@ -34,10 +34,12 @@ def root(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
         yield root
 
 
+@pytest.mark.quick_cases(3)
 async def test_files_are_removed_and_restored(root: Path) -> None:
     await remove_and_restore(root)
 
 
+@pytest.mark.quick_cases(1)
 async def test_without_a_trash_no_file_is_lost(root: Path) -> None:
     write(root, ["unused"])
     fill(root)
@@ -50,6 +52,7 @@ async def test_without_a_trash_no_file_is_lost(root: Path) -> None:
         files.close()
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("has_trash", [False, True])
 @pytest.mark.parametrize("filesystem", ["xfs", "ext4"])
 async def test_a_first_start_on_a_full_store_says_how_much_to_free(

@@ -32,6 +32,7 @@ def bound(home, place, source):
     return covered(home / place, "--bind", source)
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("place", ["state", "state/backups", "state/memberships", "boot"])
 async def test_no_removal_takes_the_files_of_a_bind_mount(tmp_path, root, place):
     put(root, "disk/own/key", "disk/own/deep/a.part", "disk/owner/old.iso")

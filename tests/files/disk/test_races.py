@@ -126,6 +126,7 @@ async def test_a_directory_that_becomes_a_link_is_not_followed(root: Path, files
     assert present(root.parent / "outside") == {"file"}
 
 
+@pytest.mark.release
 async def test_a_kept_file_is_never_missing_for_readers(root: Path, files: LocalFileStore) -> None:
     """Readers open a file again and again while it is removed. Each gets its content, or finds it in the trash."""
     write(root, ["busy"], b"content")

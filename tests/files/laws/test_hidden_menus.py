@@ -120,6 +120,7 @@ def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path):
         check()
 
 
+@pytest.mark.release
 @pytest.mark.uid0
 @pytest.mark.programs("setfacl")
 def test_6_after_the_remedies_for_a_closed_root_a_cleanup_takes_the_same_files(tmp_path):

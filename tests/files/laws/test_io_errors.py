@@ -60,6 +60,7 @@ def names_in(answer):
     return {file["filename"] for file in answer["data"]}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("function", ["scandir", *FURTHER_CALLS])
 def test_an_io_error_lists_no_further_file_and_leaves_no_trace(tmp_path, monkeypatch, function):
     with site_head(tmp_path) as head:

@@ -84,6 +84,7 @@ def test_1_a_file_whose_name_ends_a_reached_path_is_not_unused(head, site):
     assert not head.first_search(site) & find_needed(site)
 
 
+@pytest.mark.release
 @tries(10)
 @given(sites_with_root())
 def test_1_holds_for_the_links_and_the_network_locations_of_a_root(head, site):
@@ -92,6 +93,7 @@ def test_1_holds_for_the_links_and_the_network_locations_of_a_root(head, site):
     assert head.search() == first
 
 
+@pytest.mark.release
 @tries(5)
 @given(site=sites(min_texts=1), was_searched=st.booleans())
 @example(site=PLAIN, was_searched=False)
@@ -162,6 +164,7 @@ def test_4_a_further_reference_makes_no_file_unused(head, site, data):
     assert head.first_search(site.plus(words=[word])) <= head.first_search(site)
 
 
+@pytest.mark.release
 @tries(5)
 @given(sites(), st.data())
 def test_4_a_further_file_that_no_word_names_makes_no_other_unused(head, site, data):
@@ -183,6 +186,7 @@ def test_5_a_later_search_lists_nothing_that_a_first_one_keeps(head, site, text)
     assert head.search() <= first
 
 
+@pytest.mark.release
 @tries(5)
 @given(sites(), sites())
 def test_5_unless_a_text_has_vanished_a_later_search_equals_a_first_one(head, former, site):

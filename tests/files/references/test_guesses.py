@@ -74,6 +74,7 @@ async def test_a_literal_path_is_certain(text: str, filename: str) -> None:
     assert (await setup.unused(), await setup.kept()) == (["stray.qcow2"], {})
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize(("text", "filename", "word"), POSSIBLE)
 async def test_a_guess_is_listed_with_its_word_and_line(text: str, filename: str, word: str) -> None:
     setup = make_site(f"text\n\n{text}\n", filename, "stray.qcow2")
@@ -121,6 +122,7 @@ async def test_a_list_of_checksums_stays_with_its_file_and_keeps_no_other(path: 
     assert [use.name for use in await setup.all_references.uses(path)] == ["boot"]
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("path", ["media/el9/SHA256SUMS", "media/Rocky-9-CHECKSUM", "SHA256SUMS"])
 @pytest.mark.parametrize("name", ["a.iso", "a.raw.xz"])
 @pytest.mark.parametrize("pattern", ["a.iso a.raw.xz", "latest"])

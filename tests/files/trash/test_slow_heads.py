@@ -67,6 +67,7 @@ async def outlast_timeout(one):
     assert len(meta["unasked"]) == 1
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("way", ["empty-trash", "expiry", "watermark", "clean"])
 async def test_a_deletion_waits_and_restores_what_the_slow_head_needs(heads, slow, way):
     one, _ = heads
@@ -83,6 +84,7 @@ async def test_a_deletion_waits_and_restores_what_the_slow_head_needs(heads, slo
     assert (one.store / "root.img").exists()
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("query", ["", "&dry_run=1", "&scope=cluster"])
 async def test_a_removal_waits_and_spares_what_the_slow_head_needs(heads, slow, query):
     one, _ = heads
@@ -106,6 +108,7 @@ async def test_a_prune_waits_for_the_slow_head(heads, slow):
     assert ((await prune)["images"], await one.image_names()) == ([], ["gpu"])
 
 
+@pytest.mark.release
 async def test_a_forwarded_removal_outlasts_the_timeout_of_other_requests(heads, slow):
     one, two = heads
     one.set("services", timeout=SHORT - 30)  # A forwarded request gets 30 s more.
@@ -139,6 +142,7 @@ async def test_nothing_is_deleted_if_the_quorum_was_lost_during_the_wait(heads, 
     assert await list_trash(one) == ["root.img"]
 
 
+@pytest.mark.release
 async def test_the_journal_names_the_head_without_whose_answer_a_full_disk_is_freed(heads):
     one, two = heads
     break_search(two)
@@ -167,6 +171,7 @@ async def test_a_stop_ends_the_request_and_deletes_nothing(heads, slow, stopped)
     assert await list_trash(one) == ["root.img"]
 
 
+@pytest.mark.release
 async def test_a_slow_first_scan_is_no_finding_unless_it_hangs(heads, slow):
     _, two = heads
     scan = await slow.start(two.files.scan())

@@ -108,6 +108,7 @@ async def test_the_expiry_and_a_clean_wait_for_that_head_and_name_it(heads) -> N
     assert (await list_trash(one), list(one.files.trash.expiry_waits_for)) == ([], [])
 
 
+@pytest.mark.release
 async def test_a_full_disk_waits_for_no_head(heads) -> None:
     one, two = heads
     break_search(two)
@@ -117,6 +118,7 @@ async def test_a_full_disk_waits_for_no_head(heads) -> None:
     assert await list_trash(one) == []
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("record", [{"version": "0.4.0"}, {"version": None, "url": None}])
 async def test_a_head_that_cannot_answer_blocks_nothing(heads, record) -> None:
     one, two = heads
@@ -125,6 +127,7 @@ async def test_a_head_that_cannot_answer_blocks_nothing(heads, record) -> None:
     assert len(await one.data("DELETE", "/head/files/trash")) == 1
 
 
+@pytest.mark.release
 async def test_a_head_that_is_down_is_named_by_a_removal_and_blocks_nothing(tmp_path: Path) -> None:
     async with built_heads(tmp_path, 2) as (one, two):
         one.set("files", min_age=0.0)
@@ -143,6 +146,7 @@ async def test_a_head_that_is_down_is_named_by_a_removal_and_blocks_nothing(tmp_
     assert not search.unanswered
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("way", ["empty-trash", "expiry", "watermark", "clean"])
 async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way: str) -> None:
     one, two = heads
@@ -165,6 +169,7 @@ async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way
     assert any(one.store.rglob("root.img"))
 
 
+@pytest.mark.release
 async def test_a_new_text_on_another_head_ends_the_rest_of_the_trash(heads) -> None:
     one, two = heads
     one.set("files", min_age=DAY)
@@ -176,6 +181,7 @@ async def test_a_new_text_on_another_head_ends_the_rest_of_the_trash(heads) -> N
     assert not one.files.trash.pace.is_resting
 
 
+@pytest.mark.release
 async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(heads) -> None:
     one, two = heads
     loop = asyncio.create_task(one.files.run_trash())
@@ -189,9 +195,8 @@ async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(he
         await asyncio.wait([loop])
 
 
-@pytest.mark.parametrize(
-    "order", [(0, 1, 2, 1, 2), pytest.param((1, 2, 1, 2, 1, 2, 1, 2, 0, 2, 1), marks=pytest.mark.release)]
-)
+@pytest.mark.release
+@pytest.mark.parametrize("order", [(0, 1, 2, 1, 2), (1, 2, 1, 2, 1, 2, 1, 2, 0, 2, 1)])
 async def test_a_new_chain_through_three_heads_keeps_its_file_in_the_first_search(tmp_path: Path, order) -> None:
     async with cluster(tmp_path, 3) as heads:
         names = ["node.ks", *(f"step{number}.ks" for number in range(1, len(order))), "root.img"]
@@ -228,6 +233,7 @@ async def test_a_search_id_gets_a_new_search_after_an_object_has_changed(heads) 
     assert (await ask())[1]["data"] == []
 
 
+@pytest.mark.release
 async def test_a_search_that_has_failed_is_no_answer_to_the_same_search_id(heads) -> None:
     one, two = heads
     break_search(two)

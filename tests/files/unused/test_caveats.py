@@ -32,6 +32,7 @@ async def screen(head, *words):
     return " ".join(await asyncio.to_thread(on_screen, head.unix, "files", *words, columns=999))
 
 
+@pytest.mark.release
 async def test_without_objects_no_screen_recommends_a_removal(head):
     for words in (*LISTS, ("rm", "--yes"), ("rm", "--dry-run"), ("rm", "--dry-run", "--force")):
         shown = await screen(head, *words)
@@ -55,6 +56,7 @@ async def test_a_kept_text_is_no_object_and_an_empty_store_needs_no_word(head):
     assert GUIDE not in await screen(head, "unused")
 
 
+@pytest.mark.release
 async def test_boot_loaders_need_keep_if_the_store_is_the_tftp_root(head):
     await head.add_image("one")
     assert "boot loaders" not in await screen(head, "unused")
@@ -63,6 +65,7 @@ async def test_boot_loaders_need_keep_if_the_store_is_the_tftp_root(head):
         assert "boot loaders" in await screen(head, *words)
 
 
+@pytest.mark.release
 async def test_a_full_disk_shortens_the_undo_in_each_plan_and_result(head):
     await head.add_image("one")
     await head.wait(2 * DAY)

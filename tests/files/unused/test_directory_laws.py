@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -53,6 +54,7 @@ def test_a_removal_takes_exactly_what_its_flags_allow_and_explains_the_rest(role
     asyncio.run(check())
 
 
+@pytest.mark.release
 @tries
 @given(stores)
 def test_the_unused_directories_are_the_highest_without_another_file(roles):
@@ -61,6 +63,7 @@ def test_the_unused_directories_are_the_highest_without_another_file(roles):
     assert meta.get("directories", []) == sorted(whole - below(whole, *whole))
 
 
+@pytest.mark.release
 @tries
 @given(stores, st.sampled_from(("", *DIRECTORIES)))
 def test_usage_counts_each_file_once_in_its_role(roles, directory):

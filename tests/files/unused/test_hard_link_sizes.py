@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -30,6 +31,7 @@ def build(packages):
     return FilesSetup(store).service
 
 
+@pytest.mark.release
 @settings(max_examples=scale_examples(60), deadline=None)
 @given(st.lists(releases, min_size=1, max_size=5), releases)
 def test_plans_and_results_count_the_files_of_which_no_name_stays(packages, chosen):

@@ -35,6 +35,15 @@ NAMES = ("pxelinux.cfg", "grub", "GRUB2", "boot", "EFI", "uefi", "ipxe", "xcat",
 NAMES += ("pxelinux", "redhat", "d-i", "ltsp")
 STOPS = {
     "chmod 0 pxelinux.cfg/default": "pxelinux.cfg/default",
+    "private $STORE/autoinst/n1; menu 'imgargs k ks=${base}/autoinst/${hostname}'": "autoinst/n1",
+    "closed $STORE/ks; menu 'APPEND ks=http://head/ks/default'": "ks/default",
+    "private $STORE/profiles/gpu; ln -s $STORE/profiles/gpu pxelinux.cfg/0A": "profiles/gpu",
+    "private menus/gpu; menu 'INCLUDE menus/gpu'": "menus/gpu",
+    "closed $STORE/ks; menu 'APPEND ks=http://head/ks/${hostname}.ks'": "ks",
+    "closed menus; menu 'INCLUDE menus/default'": "tftp/menus",
+    "text grub/stray; fstab $PWD/grub": "tftp/grub",
+    "store_as_root; private pxelinux.cfg/default": "pxelinux.cfg/default",
+    # Variants of those above:
     "private grub/grub.cfg-01-aa": "grub/grub.cfg-01-aa",
     "private EFI/BOOT/GRUB.CFG": "GRUB.CFG",
     "private xcat/xnba/nodes/n1": "nodes/n1",
@@ -52,24 +61,17 @@ STOPS = {
     "private $STORE/ks/a.ks; menu 'APPEND auto=http://head/ks/a.ks'": "ks/a.ks",
     "large $STORE/a.ipxe; menu 'chain http://head/${mac}.ipxe'": "a.ipxe",
     "private $STORE/autoinst/n1; menu 'APPEND inst.ks=http://head/install/autoinst/n1 quiet'": "autoinst/n1",
-    "private $STORE/autoinst/n1; menu 'imgargs k ks=${base}/autoinst/${hostname}'": "autoinst/n1",
     "private $STORE/n1.txt; ln -s n1.txt $STORE/n1; menu 'APPEND ks=nfs:head:/srv/store/n1'": "n1.txt",
-    "closed $STORE/ks; menu 'APPEND ks=http://head/ks/default'": "ks/default",
     "private $STORE/seed/user-data; menu 'APPEND ds=nocloud;s=http://head/seed/'": "seed/user-data",
     "private $STORE/n1; text $STORE/a.ipxe 'kernel k ks=http://head/n1'; menu 'chain http://head/a.ipxe'": "n1",
-    "private $STORE/profiles/gpu; ln -s $STORE/profiles/gpu pxelinux.cfg/0A": "profiles/gpu",
     "private $STORE/menus/default; mkdir bios; ln -s $STORE/menus bios/pxelinux.cfg": "menus/default",
     "closed $STORE/menus; ln -s $STORE/menus grub": "menus",
     "closed xcat/xnba/nodes": "xnba/nodes",
-    "private menus/gpu; menu 'INCLUDE menus/gpu'": "menus/gpu",
-    "closed menus; menu 'INCLUDE menus/default'": "tftp/menus",
     "private ks/n1; menu 'APPEND ks=tftp://head/ks/n1'": "ks/n1",
-    "text grub/stray; fstab $PWD/grub": "tftp/grub",
     "ln -s $TOP/nas/gpu pxelinux.cfg/0A; fstab $TOP/nas": "nas/gpu",
     "private $STORE/auto/n1; menu 'set ks http://head/auto/n1'; menu 'imgargs k inst.ks=${ks}'": "auto/n1",
     "private $STORE/compute.img; menu 'APPEND ks=http://head/compute.img'": "compute.img",
     "private $STORE/KS.CFG; menu 'APPEND auto=http://head/KS.CFG'": "KS.CFG",
-    "closed $STORE/ks; menu 'APPEND ks=http://head/ks/${hostname}.ks'": "ks",
     "closed $STORE/seed; menu 'APPEND ds=nocloud;s=http://head/seed/'": "seed",
     "private $STORE/seed/n1/user-data; menu 'APPEND ds=nocloud;s=http://head/seed/${hostname}/'": "n1/user-data",
     "private $STORE/n1; text $STORE/a.php 'kernel k ks=http://head/n1'; menu 'chain http://head/a.php'": "n1",
@@ -77,7 +79,6 @@ STOPS = {
     "store_as_root; closed profiles; mkdir pxelinux.cfg; ln -s ../profiles/default pxelinux.cfg/0A": "",
     "store_as_root; private menus/gpu; mkdir bios; ln -s ../menus bios/pxelinux.cfg": "menus/gpu",
     "store_as_root; private $TOP/gpu; mkdir pxelinux.cfg; ln -s $TOP/gpu pxelinux.cfg/0A": "pxelinux.cfg/0A",
-    "store_as_root; private pxelinux.cfg/default": "pxelinux.cfg/default",
     "store_as_root; closed bios/pxelinux.cfg": "bios/pxelinux.cfg",
     "store_as_root; closed $TOP/menus; ln -s $TOP/menus pxelinux.cfg": "menus",
 }
@@ -145,23 +146,27 @@ async def assert_goes_on(head):
     assert "old.img" in [file["filename"] for file in await head.data("DELETE", "/head/files/unused")]
 
 
+@pytest.mark.quick_cases(9)
 @pytest.mark.parametrize("script", STOPS)
 async def test_an_unread_menu_stops_a_cleanup(head, script):
     arrange(head, script)
     await assert_stops(head, STOPS[script])
 
 
+@pytest.mark.release
 async def test_each_closed_directory_of_menus_has_its_finding(head):
     arrange(head, "; ".join(f"closed {name}" for name in NAMES))
     assert {one["subject"] for one in await list_findings(head)} == {f"{head.tftp}/{name}" for name in NAMES}
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("script", GOES_ON, ids=["TFTP root", "store", "no TFTP root"])
 async def test_a_healthy_site_is_silent_and_cleans_up(head, script):
     arrange(head, script)
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 async def test_the_private_files_of_a_root_file_system_stop_nothing(head):
     put_system(head.store / "node")
     for number in range(1001):
@@ -179,6 +184,7 @@ async def test_a_missing_path_stops_it_unless_it_is_a_default(head):
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("options", "advice"), [("nofail", "`mount "), ("ro,noauto", "scan_also = /var/lib/tftpboot,")]
 )
@@ -225,6 +231,7 @@ async def test_a_menu_with_too_many_words_stops_it(head):
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 async def test_a_boot_file_that_the_site_has_excluded_stops_nothing(head):
     arrange(head, "large $STORE/a.ks; menu 'APPEND ks=http://head/a.ks'")
     assert "[files] unsearched" in (await assert_stops(head, "a.ks"))["todo"]
@@ -232,18 +239,21 @@ async def test_a_boot_file_that_the_site_has_excluded_stops_nothing(head):
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 async def test_menus_do_not_matter_if_the_records_are_complete(head):
     arrange(head, "chmod 0 .")
     head.set("files", records_complete=True)
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 async def test_menus_do_not_matter_beside_the_platform(head):
     arrange(head, "chmod 0 .")
     await head.use_platform()
     await assert_goes_on(head)
 
 
+@pytest.mark.release
 async def test_a_witness_is_silent(head):
     arrange(head, "chmod 0 .")
     await head.files.scan()
@@ -252,6 +262,7 @@ async def test_a_witness_is_silent(head):
     assert await list_present_findings(head) == []
 
 
+@pytest.mark.release
 async def test_status_follows_a_repair_and_a_lost_path_without_a_scan(head):
     arrange(head, "private grub/grub.cfg; chmod 0 grub")
     subjects = []
@@ -262,6 +273,7 @@ async def test_status_follows_a_repair_and_a_lost_path_without_a_scan(head):
     assert subjects == [["/grub"], ["/grub/grub.cfg"], [], [""]]
 
 
+@pytest.mark.release
 async def test_many_menus_have_one_remedy_and_a_bounded_number_of_findings(head):
     arrange(head, "for n in $(seq 30); do private pxelinux.cfg/$n; done")
     findings = await list_findings(head)
@@ -366,6 +378,7 @@ async def test_another_head_learns_that_each_image_may_be_needed(tmp_path):
     assert "boot.ipxe" in response.data[uid]
 
 
+@pytest.mark.release
 async def test_a_default_root_that_the_key_leaves_out_is_a_warning_only_if_it_has_menus(head):
     dhcp = str(put(head.directory, "dhcpd.conf", "ddns-update-style none;\n"))
     put(head.directory, "tftpboot/ipxe.pxe")
@@ -381,6 +394,7 @@ async def test_a_default_root_that_the_key_leaves_out_is_a_warning_only_if_it_ha
     assert len(await head.data("DELETE", "/head/files/unused")) == 1
 
 
+@pytest.mark.release
 async def test_status_asks_to_open_no_directory_that_is_excluded_or_the_kernels(head):
     arrange(
         head,

@@ -135,6 +135,7 @@ async def test_an_unwritable_store_is_still_an_error(root, fault):
         assert [file.failed for file in (await plan(root, None))["kept"]] == [True]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("top", ["el7", "-rf [a]* 'x'\n$(y) {}", os.fsdecode(b"caf\xe9")])
 async def test_one_command_opens_a_tree_and_nothing_else(root, top):
     names = ["a", "root/.ssh/b", "root/c", "tmp/d", "shared/e", "home/ann/f", "odd ;\n*/-g", "deep/er/h"]
@@ -231,6 +232,7 @@ async def test_no_command_for_young_files_and_no_finding_for_a_transfer(root):
     assert [finding.cause for finding in check_scan(None, "", old)] == ["directory-unreadable"] * 2
 
 
+@pytest.mark.release
 async def test_no_command_while_a_private_directory_changes(root):
     put(root, "el7/a/w", "el7/b/x")
     async with agent(root, min_age=2.0) as service:
@@ -263,6 +265,7 @@ async def test_the_secrets_of_a_removed_root_do_not_fail_the_next_cleanup(root):
         assert await lasting(service) == {}
 
 
+@pytest.mark.release
 async def test_each_tree_is_counted_whole_though_the_list_of_files_is_cut(root):
     put(root, "m/el7/os/a", "m/el7/updates/b", "m/sl7/0", "iso/big")
     sh(root, "chmod g+w m; head -c 9M /dev/zero > iso/big; cd m/sl7; touch {1..1100}")
@@ -308,6 +311,7 @@ def set_acl(path, group, rights, mask):
     os.setxattr(path, "system.posix_acl_access", value)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("name", "directory", "mask"), [("el7", "el7", 5), ("el7", "el7/a/.empty", 7), ("el7/a/w", "el7/a", 5)]
 )
@@ -363,6 +367,7 @@ async def test_the_usage_of_a_closed_store_has_the_command_once(root):
 DIRECTORIES = ("el7", "el7/os", "el7/os/deep", "el7/updates", "el70")
 
 
+@pytest.mark.release
 @settings(max_examples=scale_examples(25), deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(DIRECTORIES), st.sampled_from(("needed", "rescue", "unused"))), min_size=1))
 def test_the_command_comes_exactly_for_wholly_unused_trees(files):
@@ -377,6 +382,7 @@ def test_the_command_comes_exactly_for_wholly_unused_trees(files):
             assert len(list_grants(meta)) == (bool(below) and all("unused" in name for name in below))
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("script", "name"),
     [

@@ -133,6 +133,7 @@ async def assert_unchanged(head):
     assert (await ask(head, "GET", CONTENT)).body == OLD
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("path", ["image/n/content", "bootconfig/n/kernel", "bootconfig/n/initramfs", "repo/n/iso"])
 async def test_an_upload_is_recorded_and_can_be_downloaded(head, path):
     kind, _, field = path.split("/")

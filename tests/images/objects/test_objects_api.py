@@ -98,6 +98,7 @@ async def test_frozen_is_a_conflict(http: aiohttp.ClientSession) -> None:
         assert (status, answer["code"]) == (409, "frozen")
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", ["Rocky 9.4 (x86_64)", "größe", "a+b", "100%", "a?b#c", "'; --", "meta", "self"])
 async def test_a_name_can_be_anything_printable(http: aiohttp.ClientSession, name: str) -> None:
     await ask(http, "POST", "/images", {"name": name})

@@ -44,6 +44,7 @@ async def test_sqlite_limits_the_size_of_all_objects(tmp_path: Path) -> None:
         await store.commit(Put(Kind.IMAGE, NEW, _body(MIB)))
 
 
+@pytest.mark.release
 def test_etcd_limits_the_size_of_all_objects() -> None:
     cache, layout = Cache(), KeyLayout()
     full = [KeyChange(RecordKey(Kind.REPO, uid), encode_record(_body(MIB), None, ()), 1) for uid in UIDS]

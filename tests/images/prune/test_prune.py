@@ -120,6 +120,7 @@ async def test_an_image_that_changes_just_before_its_deletion_stays(site: ImageS
     assert reasons(await prune(site)) == {"a": "has changed since the plan was made"}
 
 
+@pytest.mark.release
 async def test_a_parent_gets_its_own_time_after_its_child(site: ImageSite) -> None:
     await site.objects[Kind.IMAGE].patch("a", {"parent": "b"})
     result = await prune(site)
@@ -130,6 +131,7 @@ async def test_a_parent_gets_its_own_time_after_its_child(site: ImageSite) -> No
     assert names((await prune(site))["images"]) == ["b", "young"]
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("renames", "is_pinned"),
     [([], False), ([("b", "rocky")], True), ([("b", "rocky"), ("young", "b")], True), ([("young", "new")], False)],
@@ -163,6 +165,7 @@ async def test_nothing_is_pruned_without_the_platform_or_without_an_undo(site: I
     assert len(await site.image_names()) == 4
 
 
+@pytest.mark.release
 async def test_a_failure_after_a_deletion_names_the_undo(site: ImageSite) -> None:
     async def fail() -> None:
         site.is_platform_away = not await site.objects[Kind.IMAGE].has("a")
@@ -226,6 +229,7 @@ async def test_the_undo_leaves_a_new_image_with_the_same_name(site: ImageSite) -
     assert (await site.objects[Kind.IMAGE].get("a")).uid == uid
 
 
+@pytest.mark.release
 async def test_an_unknown_prune_is_refused_with_the_last_one(site: ImageSite) -> None:
     last = (await prune(site))["prune"]
     for wrong in ("1", "../unused-images", "\0"):
@@ -243,6 +247,7 @@ def test_only_the_newest_prunes_are_kept(tmp_path: Path) -> None:
     assert not (tmp_path / "1-abc.json").exists()
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     "texts",
     [
@@ -261,6 +266,7 @@ async def test_an_image_is_used_through_text_files(site: ImageSite, texts: dict[
     assert (names(result["images"]), reasons(result)) == (["b"], {"a": "is booted by boot configuration n"})
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("text", ["wget /image/a/content", "wget /store/a.img", 'wget /store/a"$x".img'])
 async def test_the_age_counts_from_when_a_text_file_drops_the_image(site: ImageSite, text: str) -> None:
     (site.store / "node.ks").write_text(text)

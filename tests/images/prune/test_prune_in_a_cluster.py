@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.records.record import Kind
 from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.agents.local_head import uid
@@ -74,6 +76,7 @@ async def test_a_text_file_that_only_another_head_has_uses_an_image(tmp_path: Pa
         assert len((await prune(one))["images"]) == 1
 
 
+@pytest.mark.release
 async def test_every_head_may_prune_from_the_same_timer(tmp_path):
     records = MemoryStore(backend="etcd")
     async with image_site(tmp_path, records, 1) as one, image_site(tmp_path, records, 2) as two:

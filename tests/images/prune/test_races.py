@@ -126,6 +126,7 @@ async def test_an_image_whose_file_is_booted_after_the_plan_is_never_deleted(sit
     assert await site.objects[Kind.IMAGE].get("a") == image
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("cause", ["changed", "booted", "lock lost"])
 async def test_a_prune_that_deletes_nothing_takes_no_place_of_an_undo(
     site: ImageSite, records: InterleavedStore, cause: str

@@ -170,6 +170,7 @@ async def find_needs(site, method, path, body=None):
     return [(need["name"], need["field"], need.get("filename")) for need in needs]
 
 
+@pytest.mark.release
 async def test_each_step_that_destroys_a_former_kernel_names_the_rollback(site):
     site.write("unrelated")
     await site.wait(DAY)
@@ -184,6 +185,7 @@ async def test_each_step_that_destroys_a_former_kernel_names_the_rollback(site):
     assert await refusal(site, 409) == "file-gone"
 
 
+@pytest.mark.release
 async def test_a_prune_names_the_rollback_that_needs_its_image(site):
     await site.add_image("unrelated")
     await site.wait(DAY)

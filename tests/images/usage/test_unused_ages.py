@@ -51,6 +51,7 @@ async def test_the_age_survives_a_restart_and_a_new_description(site: ImageSite)
     assert await days(site) == 41
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("kind", "fields"),
     [
@@ -90,6 +91,7 @@ async def test_a_freeze_and_new_content_start_the_age_again(site: ImageSite, cha
     assert await days(site) == 0
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("how", ["overwritten", "behind a link", "registered", "there and back", "same time"])
 async def test_new_content_under_the_same_name_starts_the_age_again(site: ImageSite, how: str) -> None:
     images = site.objects[Kind.IMAGE]
@@ -156,6 +158,7 @@ async def test_a_join_starts_the_age_again(site: ImageSite) -> None:
     assert await days(site) == 0
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("content", ["", "[]", '{"images": {"x": 1}}'])
 async def test_a_damaged_memory_starts_the_age_again(site: ImageSite, content: str) -> None:
     (site.state / STATE_FILE).write_text(content)

@@ -124,6 +124,7 @@ async def test_the_images_of_the_platform_are_listed_with_its_command(site: Imag
     assert used["used_by"] == [{"kind": "bootconfig", "uid": C, "name": "c", "field": "image"}]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("path", ["/images/unused", "/images/usage", "/head/files/usage"])
 async def test_without_an_answer_of_the_platform_nothing_is_listed(site: ImageSite, path: str) -> None:
     await site.add_image("a")

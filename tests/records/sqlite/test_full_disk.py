@@ -176,6 +176,7 @@ async def leave_database(path: Path, source: Path, files: tuple[str, ...]) -> No
             shutil.copy(f"{source}{suffix}", f"{path}{suffix}")
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.room
 @pytest.mark.parametrize("disk", ["xfs"], indirect=True)
 @pytest.mark.parametrize("end", ["stop", "crash", "crash without shared memory", "restore"])

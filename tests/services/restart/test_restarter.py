@@ -127,6 +127,7 @@ async def test_the_start_limit_of_systemd_does_not_prevent_a_restart(setting: Se
         await wait_for(lambda: any(line["event"] == "Service is up" for line in logs))
 
 
+@pytest.mark.release
 async def test_in_a_crash_loop_each_restart_by_the_agent_has_its_result(setting: Setting) -> None:
     name = "clusterware-crash.service"
     setting.systemd.install(name, Spec(Behaviour.CRASHING), "enabled")

@@ -39,6 +39,7 @@ async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[Loc
     assert (status, envelope["data"]["uid"]) == (200, second.uid)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("this", ["self", "uid"])
 async def test_x_head_with_this_head_is_not_forwarded(heads: list[LocalHead], this: str) -> None:
     first, _ = heads
@@ -57,6 +58,7 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Local
     assert (status, envelope["self"]) == (200, second.uid)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("path", ["/test/local", "/test/root", "/database/backups"])
 @pytest.mark.uid0
 async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str) -> None:
@@ -98,6 +100,7 @@ async def test_an_unknown_or_unreachable_head_is_an_error(heads: list[LocalHead]
     assert "nothing listens there" in envelope["reason"]
 
 
+@pytest.mark.release
 async def test_the_response_is_returned_unchanged(heads: list[LocalHead], tmp_path: Path) -> None:
     first, second = heads
     answer = http_answer(
@@ -123,6 +126,7 @@ async def test_the_response_is_returned_unchanged(heads: list[LocalHead], tmp_pa
         assert b"X-Request-Id: mine\r\n" in there.received
 
 
+@pytest.mark.release
 async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tmp_path: Path) -> None:
     first, second = heads
     ca = authority()
@@ -133,6 +137,7 @@ async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tm
     assert (status, envelope["data"]) == (200, 1)
 
 
+@pytest.mark.release
 async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
@@ -168,6 +173,7 @@ async def test_a_head_that_status_cannot_reach_is_left_to_the_findings(heads, pa
     ]
 
 
+@pytest.mark.release
 async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
@@ -187,6 +193,7 @@ async def test_only_other_heads_can_name_an_operator(heads: list[LocalHead]) -> 
     assert not [line for line in lines if "on_behalf_of" in line]
 
 
+@pytest.mark.release
 async def test_a_stale_response_has_its_age(tmp_path: Path) -> None:
     records = MemoryStore()
     async with LocalHead(tmp_path, 1).running() as first, LocalHead(tmp_path, 2, records=records).running() as second:

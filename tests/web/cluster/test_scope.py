@@ -48,6 +48,7 @@ def names(envelope):
     return {uid: [file["filename"] for file in answer.get("data", ())] for uid, answer in envelope["data"].items()}
 
 
+@pytest.mark.release
 async def test_every_head_lists_and_removes_its_own_files(heads):
     one, two = heads
     both = {one.uid: ["old1"], two.uid: ["old2"]}

@@ -63,6 +63,7 @@ def test_other_values_are_a_body(body):
     assert not is_absent_body(body)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_forwarded", [False, True])
 async def test_null_is_accepted_only_where_the_body_is_optional(tmp_path, is_forwarded):
     async with connected_heads(tmp_path, 2) as (first, second), client(first.unix) as http:

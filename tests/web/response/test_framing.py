@@ -70,6 +70,7 @@ async def test_an_event_stream_ends_for_http_1_0(place: Path, path: str) -> None
     assert (await read_until_close(place, f"GET {path} HTTP/1.0")).startswith(EVENT)
 
 
+@pytest.mark.release
 async def test_a_forwarded_list_ends_for_http_1_0(tmp_path: Path) -> None:
     ca = authority()
     listing = http_answer(json.dumps(envelope(ITEMS)).encode())

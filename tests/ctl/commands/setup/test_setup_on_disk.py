@@ -263,6 +263,7 @@ def test_a_package_takes_over_only_the_files_of_pip_and_enables_nothing_new(tmp_
     assert [line.split()[-1] for line in commands if "reenable" in line] == enabled
 
 
+@pytest.mark.release
 def test_a_package_takes_over_nothing_if_pip_has_installed_nothing(tmp_path: Path) -> None:
     """To report a takeover would restart the agent."""
     assert run_in(tmp_path, "record_commands(); assert pip_setup.give_way() == []") == ""
@@ -312,6 +313,7 @@ def test_only_a_store_with_files_that_no_agent_has_used_is_an_existing_site(tmp_
     assert not is_new_store_with_files(tmp_path)
 
 
+@pytest.mark.release
 def test_the_mode_of_a_closed_store_can_be_left_to_the_agent_s_finding(tmp_path: Path) -> None:
     configure(tmp_path)
     make_directory(tmp_path / "store", 0o755)

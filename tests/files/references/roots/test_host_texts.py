@@ -48,6 +48,7 @@ def make_reader(top, scan_also=TFTP_ROOTS, timeout=30):
     return HostTexts(HostFiles(DISKS, top / "etc", top / "store", timeout), live)
 
 
+@pytest.mark.release
 async def test_a_word_counts_unless_it_is_a_label_or_a_file_of_the_tftp_root(head):
     put(head.tftp, "el8/vmlinuz")
     cases = {
@@ -176,6 +177,7 @@ async def test_logs_crowd_out_no_kickstart_file(head, is_in_named_tree):
     assert await list_kept(head) == {"gpu.img", "el9/vmlinuz"}
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("menu", ["pxelinux.cfg/default", "grub/grub.cfg-01-aa", "menus/compute"])
 async def test_the_menus_of_a_store_that_is_the_tftp_root_count(head, menu):
     head.tftp.rmdir()

@@ -84,6 +84,7 @@ async def test_nothing_on_the_mount_is_removed(head, mount):  # noqa: F811
     assert (head.store / "tftp/retired.img").exists()
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("script", "path"),
     [

@@ -31,6 +31,7 @@ async def heads(tmp_path: Path) -> AsyncIterator[tuple[ImageSite, ImageSite]]:
         yield one, two
 
 
+@pytest.mark.release
 async def test_a_removal_asks_afresh_and_follows_a_chain_across_heads(heads) -> None:
     one, two = heads
     assert await one.unused() == {"old.img"}
@@ -68,6 +69,7 @@ async def test_the_last_answer_of_a_head_that_is_off_counts_also_after_a_restart
     assert (await one.data("POST", "/images/prune", {"older_than": "30d"}))["images"] == []
 
 
+@pytest.mark.release
 async def test_a_head_that_has_never_answered_is_named(heads) -> None:
     one, two = heads
     await two.stop()

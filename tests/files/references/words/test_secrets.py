@@ -93,6 +93,7 @@ def hashes(draw) -> str:
     return start.format(salt=salt) + "".join(random.choices(ALPHABET, weights, k=length))
 
 
+@pytest.mark.release
 @settings(max_examples=scale_examples(100), deadline=None)
 @given(st.sampled_from(list(PLACES)), hashes())
 def test_no_part_of_a_hash_is_quoted(place, value):
