@@ -6,11 +6,13 @@ import json
 import os
 import re
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.heads import Heads, directory
+from tests.support.heads.cluster import Cluster
 from tests.support.heads.directory import Directory
 from tests.support.heads.head import SOCKET, UNIT, Head, wait_for
 
@@ -100,3 +102,21 @@ def test_a_new_group_of_the_store_holds_up_neither_a_reload_nor_the_doctor(ldap:
         finally:
             os.chown(head.path(head.store), -1, STAFF)
     assert head.show(UNIT, "NRestarts") == "0"
+
+
+def test_the_heartbeats_go_on(heads: Heads, ldap: Directory) -> None:
+    """This is the last test, because the head stays in its cluster."""
+    head = ldap.head
+    other = heads.boot(f"beside-{ldap.client}")
+    cluster = Cluster(heads, [head])
+    cluster.add([other])
+    cluster.settled()
+    with ldap.hung():
+        os.chown(head.path(head.store), -1, NEW_GROUP)
+        audit_user(head)
+        ends = time.monotonic() + TIMEOUT
+        while time.monotonic() < ends:
+            head.api("GET", "/head/doctor", timeout=TIMEOUT)
+            assert cluster.well(other)
+            assert cluster.well(head)
+    heads.shut_down(other)
