@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import os
 import stat
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -48,6 +49,8 @@ class Update(Struct, frozen=True):
     """The directories on the way to the sets and their files that other users may not enter."""
     wrong_labels: Mapping[str, Sequence[WrongLabel]] = {}
     """Those of the active sets, by the name of the boot configuration. They hold back no set."""
+    next_removal: float = math.inf
+    """The monotonic time at which the next former set may be removed."""
 
 
 class BootDirectory:
@@ -121,7 +124,10 @@ class BootDirectory:
         paths = {path for targets in listing.sets.values() for path in targets.values()}
         self._stamps = {path: stamp for path, stamp in self._stamps.items() if path in paths}
         wrong_labels = self._find_wrong_labels(listing, Path(store))
-        return Update(states, written, closed=self._find_closed(self._stamps), wrong_labels=wrong_labels)
+        closed = self._find_closed(self._stamps)
+        unlinked_since = [since for set_id, since in self._unlinked_since.items() if set_id in listing.sets]
+        next_removal = math.inf if min_age is None else min(unlinked_since, default=math.inf) + min_age
+        return Update(states, written, closed=closed, wrong_labels=wrong_labels, next_removal=next_removal)
 
     def _prepare(self) -> None:
         """Also fails if there is nothing to write now, so that the next change does not come as a surprise."""

@@ -183,7 +183,8 @@ class BootKeeper:
             raise
         finally:
             this_round.set()
-        return Pause(INTERVAL, rest=min(0.2, self.last.time - began))
+        until_removal = max(0.0, update.next_removal - now)
+        return Pause(min(INTERVAL, until_removal), rest=min(0.2, now - began))
 
     async def _update(self) -> Update:
         config, store, directory = self._live.config, self._store, self._disk.directory

@@ -146,6 +146,16 @@ async def test_the_former_set_is_served_until_all_files_are_whole_and_stays_for_
     assert set(await site.disk.list_released()) == {"kernel.2", "initramfs.2"}
 
 
+async def test_the_next_round_is_due_when_the_former_set_expires(site):
+    await site.put(2)
+    await site.problems()
+    pauses = []
+    for seconds in (0, MIN_AGE - 1, 1):
+        site.clock.move(seconds)
+        pauses.append((await site.keeper._run_round()).seconds)
+    assert pauses == [INTERVAL, 1, INTERVAL]
+
+
 async def test_a_change_of_one_and_a_restart_rewrite_nothing_else(site):
     await site.put(1, "other", cmdline="a")
     await site.problems()
