@@ -48,6 +48,7 @@ async def test_a_prune_and_its_undo_in_a_cluster(one_etcd: Etcd, tmp_path: Path)
         result = await prune(one)
         assert [image["name"] for image in result["images"]] == ["old"]
         assert await one.records.list_records(Kind.LOCK) == []
+        await wait_for(lambda: two.records.revision >= one.records.revision)  # Its cache may still have the lock.
         assert [file.filename for file in (await two.files.remove(force=True)).removed] == ["old.img"]
 
         await one.data("POST", "/images/restore", {"prune": result["prune"]})
