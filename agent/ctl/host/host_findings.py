@@ -227,9 +227,10 @@ def check_clock_sync(*, synchronized: bool | None) -> list[Finding]:
     """Check whether something synchronizes the clock. None means unknown."""
     if synchronized is False:
         todo = Message(
-            "`{}` (chrony on Debian), then `{}`",
+            "if this head is the site's source of time, this is expected, and the trash still expires. "
+            "Otherwise run `{}` (chrony on Debian), and see whether it has a server: `{}`",
             systemctl("enable", "--now", "chronyd"),
-            command("chronyc", "tracking"),
+            command("chronyc", "sources"),
         )
         return [warning("time sync", THIS_HEAD, "the clock is not synchronized", todo, cause="clock-unsynchronized")]
     detail = "the clock is synchronized" if synchronized else "unknown, as in a container"

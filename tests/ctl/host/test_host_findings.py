@@ -120,6 +120,12 @@ def test_a_hung_agent_has_a_next_step() -> None:
     assert hung_agent_hint(systemctl_unavailable()) is None
 
 
+def test_the_advice_on_the_clock_covers_a_head_that_is_the_source_of_time() -> None:
+    (finding,) = check_clock_sync(synchronized=False)
+    assert "if this head is the site's source of time, this is expected" in str(finding.todo)
+    assert "systemctl enable --now chronyd" in str(finding.todo)
+
+
 def test_other_problems_of_the_machine_are_found() -> None:
     findings = [
         *check_unit_files({SERVICE_UNIT: {"NeedDaemonReload": "yes"}}),
