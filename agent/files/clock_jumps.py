@@ -15,12 +15,8 @@ class ClockJumpDetector:
         self._offset: float | None = None
         self._steady_since = 0.0
 
-    def is_steady(self, wall: float, monotonic: float) -> bool:
-        """Return whether the wall clock has run for an hour without a jump. Both times are seconds."""
-        return self.steady_for(wall, monotonic) >= STEADY_TIME
-
     def steady_for(self, wall: float, monotonic: float) -> float:
-        """Return the seconds since the last jump was noticed, or since the first call."""
+        """Return the seconds since the last jump was noticed, or since the first call. Both times are seconds."""
         offset = wall - monotonic
         if self._offset is None or abs(offset - self._offset) > MAX_CLOCK_DRIFT:
             self._steady_since = monotonic

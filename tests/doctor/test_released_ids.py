@@ -33,6 +33,7 @@ from agent.files.findings import (
     check_scan,
     check_trash,
 )
+from agent.files.trash.expiry import ClockReading
 from agent.files.wire import KeptFile
 from agent.heads.certificate_findings import check_certificate, check_own_keys, check_site_certificate
 from agent.heads.clock_findings import check_clocks
@@ -106,7 +107,7 @@ RELEASED = [
         "5134fd",
         check_disk("file store", DiskUsage(size=100, free=5, used_percent=95, inodes_used_percent=0), ""),
     ),
-    ("4d1775", "3bd397", check_trash(2, 4096, 9e5, 60.0, None)),
+    ("4d1775", "3bd397", check_trash(2, 4096, 9e5, 60.0, ClockReading(0, 9e5, is_synchronized=True))),
     ("0fbadf", "6a5bb4", check_head_states("a", [HeadFacts("b", "", "down", {})], "majority", "")[0]),
     ("56f9ae", "bec8cf", check_names({"b.example": []})[0]),
     (

@@ -9,8 +9,10 @@ import pytest
 from agent.base.disks.usage import DiskUsage
 from agent.doctor.finding import Level
 from agent.files.findings import DAY, check_disk, check_platform_token, check_scan, check_trash
+from agent.files.trash.expiry import ClockReading
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
+CLOCK = ClockReading(0, DAY, is_synchronized=True)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +39,7 @@ def test_a_disk_needs_free_blocks_and_inodes(
     ("files", "oldest", "level"), [(0, 0, Level.OK), (2, 7 * DAY, Level.OK), (2, 9 * DAY, Level.WARNING)]
 )
 def test_trash_that_does_not_expire_is_a_warning(files: int, oldest: float, level: Level) -> None:
-    assert check_trash(files, 4096, oldest, 7 * DAY, "the clock is not synchronized").level is level
+    assert check_trash(files, 4096, oldest, 7 * DAY, CLOCK).level is level
 
 
 @pytest.mark.parametrize(
@@ -68,7 +70,7 @@ def test_failed_scans_with_one_code_are_about_different_things() -> None:
 
 def test_only_in_the_agents_first_hours_may_the_trash_be_some_days_overdue():
     def find_cause(days_overdue, hours_up):
-        return check_trash(1, 1, (7 + days_overdue) * 86400, 7 * 86400, None, (), hours_up * 3600).cause
+        return check_trash(1, 1, (7 + days_overdue) * 86400, 7 * 86400, CLOCK, (), hours_up * 3600).cause
 
     assert not find_cause(days_overdue=3, hours_up=1)
     assert find_cause(days_overdue=3, hours_up=2) == "trash-overdue"

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from agent.files.file_entries import FileStat, Obstacle, TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
-from agent.files.trash.expiry import select_expired, select_for_early_removal
+from agent.files.trash.expiry import ClockReading, select_expired, select_for_early_removal
 from agent.files.unused_rules import (
     effective_min_age,
     hard_link_reason,
@@ -20,6 +20,7 @@ from agent.files.unused_rules import (
 SECOND = 10**9
 NOW = 1_900_000_000 * SECOND
 HOUR = 3600.0
+CLOCK = ClockReading(NOW, HOUR, is_synchronized=True)
 OLD = FileStat("a", 1, 2, 3, NOW - 7200 * SECOND, NOW - 7200 * SECOND, 1, is_regular=True)
 
 
@@ -112,13 +113,13 @@ def _trashed(age: float, name: str = "a") -> TrashedFile:
 
 
 def test_trash_expires_after_the_ttl_but_not_within_an_hour() -> None:
-    assert select_expired([_trashed(101 * HOUR), _trashed(99 * HOUR)], NOW, 100 * HOUR) == [_trashed(101 * HOUR)]
-    assert select_expired([_trashed(3599)], NOW, 0.0) == []
+    assert select_expired([_trashed(101 * HOUR), _trashed(99 * HOUR)], CLOCK, 100 * HOUR) == [_trashed(101 * HOUR)]
+    assert select_expired([_trashed(3599)], CLOCK, 0.0) == []
 
 
 def test_the_oldest_trash_is_deleted_early_first() -> None:
     trash = [_trashed(2 * HOUR, "young"), _trashed(3599, "fresh"), _trashed(3 * HOUR, "old")]
-    assert [file.filename for file in select_for_early_removal(trash, NOW)] == ["old", "young"]
+    assert [file.filename for file in select_for_early_removal(trash, CLOCK)] == ["old", "young"]
 
 
 def test_a_time_after_the_year_9999_is_shown_as_its_end() -> None:

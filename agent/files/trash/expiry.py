@@ -2,29 +2,54 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 
 from agent.base.disks.usage import DiskUsage
+from agent.files.clock_jumps import STEADY_TIME
 from agent.files.file_entries import TrashedFile
 
 MIN_TRASH_AGE = 3600.0
 """Seconds for which every removed file can be restored, also on a full disk."""
 
 
-def trash_age(file: TrashedFile, now: int) -> float:
-    """Return the seconds since the file was removed. `now` is nanoseconds by the file system's clock."""
-    return (now - file.deleted_at) / 1e9
+@dataclass(frozen=True, slots=True)
+class ClockReading:
+    """The file system's time, and how far it can be trusted."""
+
+    now: int
+    """Nanoseconds since 1970."""
+    steady_for: float
+    """The seconds that the agent has seen pass without a jump."""
+    is_synchronized: bool
+
+    @property
+    def max_age(self) -> float:
+        """The greatest age that counts, in seconds. Without synchronization, only the steady time is certain."""
+        if self.steady_for < STEADY_TIME:
+            return 0.0
+        return math.inf if self.is_synchronized else self.steady_for
+
+    def advance(self, seconds: float) -> ClockReading:
+        """Return the reading after more seconds without a jump."""
+        return replace(self, now=self.now + int(seconds * 1e9), steady_for=self.steady_for + seconds)
 
 
-def select_expired(trash: Sequence[TrashedFile], now: int, ttl: float) -> list[TrashedFile]:
+def trash_age(file: TrashedFile, clock: ClockReading) -> float:
+    """Return the seconds for which the file has certainly been in the trash. Read the clock after the trash."""
+    return min((clock.now - file.deleted_at) / 1e9, clock.max_age)
+
+
+def select_expired(trash: Sequence[TrashedFile], clock: ClockReading, ttl: float) -> list[TrashedFile]:
     """Return the files that have been in the trash for `ttl` seconds."""
-    return [file for file in trash if trash_age(file, now) >= max(ttl, MIN_TRASH_AGE)]
+    return [file for file in trash if trash_age(file, clock) >= max(ttl, MIN_TRASH_AGE)]
 
 
-def select_for_early_removal(trash: Sequence[TrashedFile], now: int) -> list[TrashedFile]:
+def select_for_early_removal(trash: Sequence[TrashedFile], clock: ClockReading) -> list[TrashedFile]:
     """Return the files that may be deleted early on a full disk, the oldest first."""
-    return sorted((file for file in trash if trash_age(file, now) >= MIN_TRASH_AGE), key=lambda file: file.deleted_at)
+    return sorted(select_expired(trash, clock, MIN_TRASH_AGE), key=lambda file: file.deleted_at)
 
 
 class UsageForecast:

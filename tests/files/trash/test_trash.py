@@ -109,18 +109,16 @@ async def test_files_expire_after_the_ttl(setup: FilesSetup, store: MemoryFiles)
     assert not store.trashed
 
 
-async def test_nothing_expires_while_the_clock_is_unreliable(setup: FilesSetup, store: MemoryFiles) -> None:
+async def test_nothing_expires_for_an_hour_after_a_clock_jump(setup: FilesSetup, store: MemoryFiles) -> None:
     await setup.service.remove()
     await setup.wait(HOUR)
     store.move(1000 * HOUR)  # only the wall clock
     store.full = 99.0
-    await setup.service.trash.maintain()
-    assert setup.service.trash.expiry_blocked_reason
-    setup.synchronized = False
-    await setup.wait(HOUR)
+    await setup.wait(HOUR - 1)
     await setup.service.trash.maintain()
     assert store.trashed
-    setup.synchronized = True
+    store.full = 50.0
+    await setup.wait(1)
     await setup.service.trash.maintain()
     assert not store.trashed
 

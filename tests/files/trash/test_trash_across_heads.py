@@ -100,7 +100,7 @@ async def test_the_expiry_and_a_clean_wait_for_that_head_and_name_it(heads) -> N
     assert await list_trash(one) == ["root.img"]
     assert [line["head_uid"] for line in lines if line["event"].startswith("Trash not expired")] == [two.uid]
     assert [(skip["kind"], two.uid in skip["reason"]) for skip in clean["skipped"]] == [("trash", True)]
-    finding = check_trash(1, 4096, 2 * DAY, DAY, None, one.files.trash.expiry_waits_for)
+    finding = check_trash(1, 4096, 2 * DAY, DAY, one.files.trash.presumed_clock, one.files.trash.expiry_waits_for)
     assert (finding.cause, two.uid in finding.detail) == ("trash-waits-for-head", True)
 
     (two.store / "node.ks").write_text("text\n")
@@ -186,7 +186,7 @@ async def test_a_file_returns_as_soon_as_its_head_learns_of_a_text_on_another(he
     one, two = heads
     loop = asyncio.create_task(one.files.run_trash())
     try:
-        await wait_for(lambda: one.files.trash.expiry_blocked_reason)  # The first run has searched.
+        await wait_for(lambda: one.files._trash_loop.last_success)  # The first run has searched.
         (two.store / "node.ks").write_text(f"liveimg --url={URL}/root.img\n")
         await one.unused()
         await wait_for((one.store / "root.img").exists)
