@@ -28,10 +28,12 @@ def test_an_old_file_with_one_link_is_not_kept() -> None:
     assert keep_reason(OLD, NOW, HOUR) is None
 
 
-@pytest.mark.parametrize("which", ["mtime", "ctime"])
-def test_the_age_counts_from_the_younger_time(which: str) -> None:
+@pytest.mark.parametrize(
+    ("which", "words"), [("mtime", "is only 3599 s old"), ("ctime", "copied or given other permissions 3599 s ago")]
+)
+def test_the_age_counts_from_the_younger_time(which: str, words: str) -> None:
     facts = replace(OLD, **{which: NOW - 3599 * SECOND})
-    assert "only 3599 s old" in (keep_reason(facts, NOW, HOUR) or "")
+    assert words in (keep_reason(facts, NOW, HOUR) or "")
     assert keep_reason(replace(OLD, **{which: NOW - 3600 * SECOND}), NOW, HOUR) is None
 
 

@@ -58,6 +58,13 @@ build/repository: tests/setup/fetch-repository | .venv/release
 	$(say) 'Fetching the packages that the manual installs'
 	@tests/setup/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
 
+test-release test-against-release: build/boot-loaders
+build/boot-loaders: grub = grub-efi-$(shell dpkg --print-architecture)
+build/boot-loaders: | packages
+	$(say) 'Fetching the boot loaders of Debian 12, for a store that is the TFTP root'
+	@tests/setup/fetch-package $@ bookworm \
+	    'pxelinux syslinux-common syslinux-efi ipxe shim-signed grub-common $(grub)-bin $(grub)-signed' /usr
+
 build/keepalived: | packages
 	$(say) 'Fetching keepalived, for a floating address'
 	@tests/setup/fetch-repository $@ --no-install-recommends keepalived
