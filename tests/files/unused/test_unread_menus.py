@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import subprocess
 
 import pytest
 
+from agent.config.system_files import AGENT_USER
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.failures import _read_refusal
 from agent.files.references.roots.host_listing import MAX_ENTRIES
@@ -43,7 +45,10 @@ STOPS = {
     "closed menus; menu 'INCLUDE menus/default'": "tftp/menus",
     "text grub/stray; fstab $PWD/grub": "tftp/grub",
     "store_as_root; private pxelinux.cfg/default": "pxelinux.cfg/default",
+    "private $TOP/etc/exports.d/nodes.exports": "nodes.exports",
     # Variants of those above:
+    "private $TOP/etc/exports": "etc/exports",
+    "closed $TOP/etc/exports.d": "exports.d",
     "private grub/grub.cfg-01-aa": "grub/grub.cfg-01-aa",
     "private EFI/BOOT/GRUB.CFG": "GRUB.CFG",
     "private xcat/xnba/nodes/n1": "nodes/n1",
@@ -89,7 +94,9 @@ GOES_ON = (
        binary undionly.pxe; binary pxelinux.cfg/0A; : > pxelinux.cfg/0B; chmod 0 pxelinux.cfg/0B
        ln -s gone pxelinux.cfg/0C; ln -s gone efi; large install.log; private notes
        closed switches; closed lost+found; closed pxelinux.cfg/old; closed xcat/osimage; ln -s . boot
-       mkdir -p chroot/usr chroot/etc chroot/bin; closed chroot/boot; mkdir ipxe; fstab $TOP/other""",
+       mkdir -p chroot/usr chroot/etc chroot/bin; closed chroot/boot; mkdir ipxe; fstab $TOP/other
+       cd $TOP/etc; private exports.d/zfs.exports; private exports.d/a.exports.bak; install -m 0 /dev/null exports
+       private systemd/system/mnt-iso.mount; chmod 0 fstab""",
     """binary $STORE/initramfs.img; chmod 0 $STORE/initramfs.img; private $STORE/post.sh; large $STORE/rpms.txt
        menu 'APPEND initrd=http://head/initramfs.img ks=http://head/gone.ks a=http://head/post.sh b=http://h/rpms.txt'
        private $STORE/tree/old.cfg; menu 'APPEND inst.repo=http://head/tree/'
@@ -146,7 +153,7 @@ async def assert_goes_on(head):
     assert "old.img" in [file["filename"] for file in await head.data("DELETE", "/head/files/unused")]
 
 
-@pytest.mark.quick_cases(9)
+@pytest.mark.quick_cases(10)
 @pytest.mark.parametrize("script", STOPS)
 async def test_an_unread_menu_stops_a_cleanup(head, script):
     arrange(head, script)
@@ -163,6 +170,30 @@ async def test_each_closed_directory_of_menus_has_its_finding(head):
 @pytest.mark.parametrize("script", GOES_ON, ids=["TFTP root", "store", "no TFTP root"])
 async def test_a_healthy_site_is_silent_and_cleans_up(head, script):
     arrange(head, script)
+    await assert_goes_on(head)
+
+
+@pytest.mark.release
+@pytest.mark.uid0
+@pytest.mark.programs("setfacl")
+@pytest.mark.parametrize("closed", ["nodes.exports", ". nodes.exports"])
+async def test_after_the_remedy_for_closed_exports_a_cleanup_keeps_what_they_name(head, closed):
+    """Another user owns them. The agent is root without the right to ignore modes, which a shell gets back."""
+    head.write("live/squashfs.img")
+    arrange(head, 'text $TOP/etc/exports.d/nodes.exports "$STORE/live *(ro)"')
+    arrange(head, f"cd $TOP/etc/exports.d; chown 4242:4242 {closed}; chmod o= {closed}")
+    finding = await assert_stops(head, "")
+    assert "menu" not in finding["todo"].replace(str(head.directory), "")
+    arrange(head, re.search("run `(.*?)`", finding["todo"])[1].replace(AGENT_USER, "root"))
+    assert await list_present_findings(head) == []
+    assert [file["filename"] for file in await head.data("DELETE", "/head/files/unused")] == ["old.img"]
+    arrange(head, "chown -R 0 $TOP/etc")
+
+
+@pytest.mark.release
+async def test_closed_exports_stop_nothing_if_the_records_are_complete(head):
+    arrange(head, "private $TOP/etc/exports")
+    head.set("files", records_complete=True)
     await assert_goes_on(head)
 
 

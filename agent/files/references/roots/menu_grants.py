@@ -23,7 +23,9 @@ _COMMAND_START = r"(?s:.*)(^|; *then |; *else )[\t \xef\xbb\xbf]*"
 """Skips to the start of any line or branch, and over a byte order mark."""
 _BOOTS = (
     r"#![ig]pxe|menuentry\s|(default|ui)\h.*(=|\.c32)|set\h+\w+=.*[./]\w"
-    r"|(append|kernel|(linux|initrd)(16|efi)?|multiboot2?|chain|img[a-z]+|config(file)?|(menu\h+)?include)"
+    r"|loopback\h+(-\S+\h+)?\S+\h+[\x22\x27]?[(/$]"
+    r"|(append|kernel|com32|(linux|initrd)(16|efi)?|multiboot2?|chain(loader)?|sanboot|img[a-z]+|config(file)?"
+    r"|(menu\h+)?include)"
     r"\h+(?![\h=:])([^\s;]+\h*\r?$|(?!\S+;\r?$).*([/=$]|\.\w))"
 )
 """A command with one argument or with a path. That leaves out most prose, `kernel = x`, and `include x;`."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import islice, takewhile
 
 from agent.files.references.budget import checkpoint
-from agent.files.references.match.menus import is_boot_menu, is_menu_directory
+from agent.files.references.match.menus import is_menu_among_sources, is_menu_directory
 from agent.files.references.match.store_index import iter_parents
 from agent.files.references.roots.host_files import ABSENT_ERRORS
 from agent.files.references.roots.host_paths import StoreLocator
@@ -42,7 +42,7 @@ def iter_boot_directories(locator: StoreLocator, point: str) -> Iterator[str]:
         children = _list_children(directory) if locator.is_safe_to_follow(directory) else []
         if ROOT_FILE_SYSTEM.issubset(child.name for child in children):
             continue
-        if any(is_boot_menu(child.path) or is_menu_directory(child.path) for child in children):
+        if any(is_menu_among_sources(child.path) or is_menu_directory(child.path) for child in children):
             yield directory
         else:
             directories += sorted(child.path for child in children if child.is_dir(follow_symlinks=False))

@@ -27,6 +27,8 @@ BOOT_TEXTS = (
     *("Config menus/gpu menus/", "MENU INCLUDE gpu\n", "INCLUDE menus/gpu GPU nodes\n", "UI vesamenu.c32 gpu\n"),
     *("DEFAULT vmlinuz root=a\n", "menuentry 'GPU' {\n", "IMAGE=a\n linuxefi /vmlinuz\n", "initrd16 a.img\n"),
     *("source $prefix/gpu\n", "a=b\nif [ $a ]; then source (tftp)/a; fi\n", "configfile /a\n", "set image=gpu.img\n"),
+    *("chainloader /efi/gpu.efi\n", "loopback loop (http)/gpu.iso\n", 'loopback -D a "$iso"\n', "COM32 linux.c32\n"),
+    *("sanboot http://head/gpu.iso\n", "sanboot --no-describe ${base}/gpu.iso\n"),
     "source /grub/gpu\n" + "# padding\n" * 100_000,
 )
 OTHER_TEXTS = (
@@ -34,6 +36,7 @@ OTHER_TEXTS = (
     "#!/bin/sh\ncat <<END\nAPPEND password=a\nEND\n",
     "source /opt/site/env\nexport TOKEN=a\n",
     "hostname switch\nenable secret a\nflow exporter a\n source Loopback0\nboot system flash:/a.bin\n",
+    "interface Serial0\n loopback internal\n loopback 0 10.0.0.1/32\nenable secret a\n",
     "config system admin\n set password ENC a/b==\nend\n",
     *('include "/etc/rndc.key";\n', "chain input {\n", "kernel = a/b\n", "kernel.panic=1\n", "root:a:1::::::\n"),
     *("Linux is on all nodes\n", "# APPEND a=b\n", "\0\n#!ipxe\nchain a\n", "\n" * 2**20, "#!ipxe\n" * 2**18),

@@ -2,6 +2,7 @@
 
 import subprocess
 from contextlib import ExitStack
+from posixpath import basename
 
 import pytest
 
@@ -19,6 +20,7 @@ rm -r pxelinux.cfg; cd $STORE; binary live.img; LIVE='APPEND root=live:http://he
 own() { mkdir -p "$1"; mount -t ${2:-tmpfs} -o mode=755 tank "$1"; }
 nas() { own "$1" ramfs; }
 bind() { mkdir -p "$1" "$2"; mount --${3:-bind} "$1" "$2"; }
+medium() { mksquashfs $TOP/dvd $TOP/dvd.img -quiet -no-progress; mkdir -p "$1"; mount -ro loop $TOP/dvd.img "$1"; }
 serve() { rmdir $TOP/srv/tftp; ln -s "$STORE/$1" $TOP/srv/tftp; }
 """
 """The agent takes ramfs for a network file system. `serve` makes a directory of the store the TFTP root."""
@@ -101,7 +103,7 @@ async def test_an_unread_menu_on_a_mount_stops_a_cleanup(head, mount, script, pa
 
 async def test_other_mounts_stop_nothing_and_keep_nothing(head, mount):  # noqa: F811
     mount("""serve; ln -s . boot; ln -s . grub; own logs; text logs/a/notes http://head/old.img; closed logs/private
-        own overlay; text overlay/setup.cfg; private overlay/sssd.conf
+        own overlay; text overlay/main.cfg; private overlay/sssd.conf
         mkdir -p node/{usr,etc,bin}; own node/boot; private node/boot/grub.cfg
         own root; mkdir root/{usr,etc,bin}; private root/etc/grub.cfg
         own .zfs/snapshot/monday; text .zfs/snapshot/monday/pxelinux.cfg/default http://head/old.img""")
@@ -109,6 +111,52 @@ async def test_other_mounts_stop_nothing_and_keep_nothing(head, mount):  # noqa:
         (head.store / "node" / directory / "file").touch()
     head.set("files", keep=("node",))
     await assert_goes_on(head)
+
+
+async def test_the_settings_of_tools_are_no_menus_and_mark_no_tree(head, mount):  # noqa: F811
+    mount("""serve; own home; for name in setup ansible pyvenv tox; do private home/$name/$name.cfg; done
+        text home/setup/notes http://head/old.img
+        text home/net/main.cfg; text home/net/racks "$LIVE"; private home/net/ansible.cfg""")
+    assert await head.unused() == {"old.img"}
+    await assert_goes_on(head)
+
+
+_DVD = """text $TOP/dvd/EFI/BOOT/grub.cfg "$LIVE"; binary $TOP/dvd/images/vmlinuz; ln -s EFI/BOOT $TOP/dvd/loaders
+    private $TOP/dvd/EFI/BOOT/rescue.cfg; closed $TOP/dvd/EFI/BOOT/grub; text $TOP/dvd/isolinux/a.cfg http://head/old.img
+"""
+
+
+@pytest.mark.programs("mksquashfs")
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    "script",
+    [
+        "medium el9; ln -s $STORE/el9/EFI/BOOT $TOP/srv/tftp/uefi; ln -s $STORE/el9/images/vmlinuz $TOP/srv/tftp",
+        "medium el9; serve; ln -s el9/EFI/BOOT uefi; ln -s el9/images/vmlinuz .",
+        "medium el9; ln -s $STORE/el9/loaders $TOP/srv/tftp/uefi",
+        "medium $TOP/mnt; ln -s $TOP/mnt/EFI/BOOT $TOP/srv/tftp/uefi",
+    ],
+)
+async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, script):  # noqa: F811
+    mount(_DVD + script)
+    listing = await head.answer("GET", "/head/files/unused")
+    assert [file["filename"] for file in listing["data"]] == ["old.img"]
+    assert {basename(text["filename"]) for text in listing["meta"]["unread"]} == {"rescue.cfg", "grub"}
+    await assert_goes_on(head)
+
+
+@pytest.mark.release
+@pytest.mark.programs("mksquashfs")
+async def test_a_medium_to_which_no_link_leads_is_not_entered(head, mount):  # noqa: F811
+    mount(_DVD + "medium el9; serve")
+    assert await head.unused() == {"old.img", "live.img"}
+
+
+@pytest.mark.release
+@pytest.mark.programs("mksquashfs")
+async def test_an_unread_menu_on_a_medium_of_scan_also_stops_a_cleanup(head, mount):  # noqa: F811
+    mount("private $TOP/dvd/grub.cfg; medium $TOP/srv/tftp/site; ln -s site $TOP/srv/tftp/current")
+    await assert_stops(head, "site/grub.cfg")
 
 
 @pytest.mark.release
@@ -128,7 +176,7 @@ async def test_a_broken_mount_fails_the_search_only_if_it_is_for_menus(tmp_path,
         (store / name).mkdir(parents=True)
     with ExitStack() as stack:
         stack.enter_context(covered(store / "ds", "-t", "tmpfs", "tank"))
-        put(store, "ds/project/setup.cfg")
+        put(store, "ds/project/main.cfg")
         for name in ("mirror", "ds/home", "ds/project/data"):
             (store / name).mkdir(exist_ok=True)
             stack.enter_context(fault(store / name))
