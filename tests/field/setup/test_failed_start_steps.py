@@ -88,6 +88,41 @@ def test_a_port_of_another_program_does_not_stop_etcd(head):
     assert head.show(ETCD_UNIT, "MainPID") == etcd
 
 
+def test_a_reload_works_after_a_cron_job_has_emptied_tmp(head):
+    head.run("cw-headctl", "token", "--join", timeout=180)
+    head.run("find", "/tmp", "/var/tmp", "-mindepth", "1", "-delete")
+    head.write(CONFIG, head.path(CONFIG).read_text().replace("[files]\n", "[files]\nkeep = rescue*\n"))
+
+    assert f"Ran systemctl reload {SERVICE_UNIT}" in head.run("cw-headctl", "setup").stdout
+    wait_for(lambda: "rescue*" in str(head.api("GET", "/head/config").data), "the new value")
+    head.systemctl("reload", ETCD_UNIT)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "key", "verb"),
+    [
+        ("[Service]\nExecReload=\nExecReload=/bin/false\n", "[log]\nlevel = debug", "reload"),
+        ("[Unit]\nRefuseManualStop=yes\n", "[api]\nnames = other.example", "restart"),
+    ],
+    ids=["reload", "restart"],
+)
+def test_setup_exits_with_3_if_it_cannot_activate_a_change(head, obstacle, key, verb):
+    good = head.path(CONFIG).read_text()
+    drop_in = head.write(DROP_IN, obstacle)
+    head.systemctl("daemon-reload")
+    head.write(CONFIG, f"{good}\n{key}\n")
+
+    done = head.run("cw-headctl", "setup", check=False)
+    drop_in.unlink()
+    head.systemctl("daemon-reload")
+    head.write(CONFIG, good)
+
+    assert done.returncode == 3, done
+    assert f"`systemctl {verb} " in done.stderr
+    assert f"{verb} needed" in done.stdout
+    head.run("cw-headctl", "setup")
+
+
 def test_doctor_names_the_step_at_which_etcd_fails(head):
     head.run("cw-headctl", "token", "--join", timeout=180)
     file = head.write(f"/etc/systemd/system/{ETCD_UNIT}.d/site.conf", "[Service]\nReadWritePaths=/srv/gone\n")
