@@ -8,6 +8,7 @@ import os
 import stat
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 
 from msgspec import Struct
@@ -25,14 +26,24 @@ from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_
 _MAX_SCRIPT_BYTES = 2**16
 
 
+class SetCondition(Enum):
+    """What is known about the set to which the link of a boot configuration leads."""
+
+    WHOLE = auto()
+    """It is as it was written, and its files are whole."""
+    UNVERIFIED = auto()
+    """No fault is known, but a file has to be read again, as after a chown."""
+    FAULTY = auto()
+    ABSENT = auto()
+    """There is no link."""
+
+
 class SetState(Struct, frozen=True):
     """What this head serves for a boot configuration. Without a problem, that is its current set."""
 
     plan: Plan
     problem: BootProblem | None = None
-    is_linked: bool = True
-    is_bootable: bool = True
-    """Its link leads to a set that is as it was written, and whose files are whole."""
+    condition: SetCondition = SetCondition.WHOLE
 
 
 class Update(Struct, frozen=True):
@@ -104,8 +115,11 @@ class BootDirectory:
                 targets = plan.problem or self._find_targets(plan, faults, store)
                 if isinstance(targets, BootProblem):
                     set_id = listing.links.get(plan.name)
-                    is_bootable = set_id in intact and self._are_whole(listing.sets[set_id].values(), faults, store)
-                    states.append(SetState(plan, targets, set_id is not None, is_bootable))
+                    if set_id in intact:
+                        condition = self._judge_files(listing.sets[set_id].values(), faults, store)
+                    else:
+                        condition = SetCondition.ABSENT if set_id is None else SetCondition.FAULTY
+                    states.append(SetState(plan, targets, condition))
                     continue
                 set_id, script = render_set(plan.name, plan.cmdline, targets, url)
                 if set_id not in intact or listing.links.get(plan.name) != set_id:
@@ -167,14 +181,24 @@ class BootDirectory:
             self._stamps[path] = status.st_size, status.st_mtime_ns
         return targets
 
-    def _are_whole(self, paths: Iterable[str], faults: Mapping[str, BootProblem], store: str) -> bool:
+    def _judge_files(self, paths: Iterable[str], faults: Mapping[str, BootProblem], store: str) -> SetCondition:
+        """Return the condition of a set with these files. A file that only awaits its verification is no fault."""
+        condition = SetCondition.WHOLE
         for path in paths:
             status = _stat_file(path, store)
-            if status is None or not status.st_mode & stat.S_IROTH or path.removeprefix(f"{store}/") in faults:
-                return False
-            if self._stamps.setdefault(path, stamp := (status.st_size, status.st_mtime_ns)) != stamp:
-                return False
-        return True
+            if status is None or not status.st_mode & stat.S_IROTH:
+                return SetCondition.FAULTY
+            fault = faults.get(path.removeprefix(f"{store}/"))
+            if fault and fault.cause is not BootCause.AWAITED:
+                return SetCondition.FAULTY
+            stamp = status.st_size, status.st_mtime_ns
+            if self._stamps.get(path, stamp) != stamp:
+                return SetCondition.FAULTY
+            if fault:
+                condition = SetCondition.UNVERIFIED
+            else:
+                self._stamps[path] = stamp
+        return condition
 
     def _write_set(self, set_id: str, script: str, targets: Mapping[str, str]) -> None:
         directory = self.root / SETS / set_id

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from agent.base.text.advice import Message, Text, command, ctl, operands, systemctl
 from agent.base.text.formatting import join_some
-from agent.boot.directory import SetState
+from agent.boot.directory import SetCondition, SetState
 from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, RoundResult
 from agent.boot.labels import WrongLabel, relabel_command
 from agent.boot.plan import BootCause, BootProblem
@@ -20,7 +20,7 @@ from agent.files.paths import escape_non_utf8
 
 CHECK = "boot directory"
 PATIENCE = 60.0
-"""Seconds for which a set may await files that are on their way."""
+"""Seconds for which a set may await files that are being copied or verified."""
 
 
 def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
@@ -47,23 +47,30 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
         findings.append(_report_labels(update.wrong_labels))
-    groups: dict[tuple[BootCause, bool, bool, bool], list[tuple[str, BootProblem]]] = {}
+    groups: dict[tuple[BootCause, bool, SetCondition], list[tuple[str, BootProblem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
-            key = (state.problem.cause, state.problem.is_outside, state.is_linked, state.is_bootable)
+            key = (state.problem.cause, state.problem.is_outside, state.condition)
             groups.setdefault(key, []).append((state.plan.name, state.problem))
-    for (*_, is_linked, is_bootable), group in groups.items():
-        findings.append(_report_sets(group, is_linked=is_linked, is_bootable=is_bootable))
+    for (*_, condition), group in groups.items():
+        findings.append(_report_sets(group, condition))
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
         detail = Message("the cmdline of {} has {}, but there is no image", join_some(names), "${image-url}")
         todo = Message("see `{}`, and set an image or another cmdline", ctl("bootconfigs", "show", *operands(names[0])))
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-no-image", items=names))
-    in_force = sum(not state.problem for state in update.states)
-    return findings or [ok(CHECK, THIS_HEAD, f"{in_force} of {len(update.states)} boot sets are up to date")]
+    return findings or [ok(CHECK, THIS_HEAD, _count_sets(update.states))]
+
+
+def _count_sets(states: Sequence[SetState]) -> str:
+    in_force = sum(not state.problem for state in states)
+    text = f"{in_force} of {len(states)} boot sets are up to date"
+    if unverified := sum(state.condition is SetCondition.UNVERIFIED for state in states):
+        return f"{text}, {unverified} not verified yet"
+    return text
 
 
 def _may_wait(state: SetState, outcome: RoundResult) -> bool:
-    return outcome.waited.get(state.plan.uid, PATIENCE) < PATIENCE and (state.is_bootable or not state.is_linked)
+    return outcome.waited.get(state.plan.uid, PATIENCE) < PATIENCE and state.condition is not SetCondition.FAULTY
 
 
 def _report_error(error: Message, root: Path, *, is_own: bool) -> Finding:
@@ -96,7 +103,7 @@ def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
     return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 
-def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_linked: bool, is_bootable: bool) -> Finding:
+def _report_sets(group: Sequence[tuple[str, BootProblem]], condition: SetCondition) -> Finding:
     names = [name for name, _ in group]
     cause = group[0][1].cause
     is_outside = group[0][1].is_outside
@@ -112,9 +119,12 @@ def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_linked: bool, i
         todo = "upload the file again, unless the finding about that file names a head with a good copy"
     elif cause is BootCause.AWAITED:
         todo = Message("wait for it with `{}`", ctl("bootconfigs", "set", "--wait", *operands(names[0])))
-    if is_bootable:
+    is_bootable = condition in (SetCondition.WHOLE, SetCondition.UNVERIFIED)
+    if condition is SetCondition.UNVERIFIED and cause is BootCause.AWAITED:  # It may be the current set.
+        detail = f"nodes get an unverified boot set of {reasons}"
+    elif is_bootable:
         detail = f"nodes still get the previous boot set of {reasons}"
-    elif is_linked:  # Someone may have changed the file on purpose, so the set is not withdrawn.
+    elif condition is SetCondition.FAULTY:  # Someone may have changed the file on purpose, so the set stays.
         detail = f"nodes still get the faulty boot set of {reasons}, with its files as they are now"
     else:
         detail = f"no complete boot set is active for {reasons}"

@@ -21,7 +21,9 @@ export function renderSets({ value, reason } = {}, nameOf) {
                 element("b", {}, set.name),
                 set.url,
                 element("span", {}, `${set.in_force.length} of ${set.in_force.length + behind.length}`, behind.map(([uid, why]) =>
-                    element("span", { class: set.awaiting.includes(uid) ? "dim" : "failed" }, `, not on ${nameOf(uid)}: ${why}`))),
+                    set.awaiting.includes(uid)
+                        ? element("span", { class: "dim" }, `, pending on ${nameOf(uid)}: ${why}`)
+                        : element("span", { class: "failed" }, `, not on ${nameOf(uid)}: ${why}`))),
             ],
         };
     });

@@ -276,7 +276,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The boot directory of {{ $labels.instance }} is not up to date"
-          description: "Nodes that boot from this head get a former set, or none."
+          description: "Nodes that boot from this head get a former or unverified set, or none."
           action: "`cw-headctl status` on that head shows the reason."
 
       - alert: ClusterWareCertificateEnds

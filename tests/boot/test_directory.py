@@ -29,6 +29,8 @@ from tests.support.machine.disks import DISKS
 MIN_AGE = Config().files.min_age
 ON_ITS_WAY, DAMAGED = BootProblem(BootCause.AWAITED, "is on its way"), BootProblem(BootCause.FILE, "is damaged")
 
+UNREAD = BootProblem(BootCause.AWAITED, "is not verified yet")
+
 
 class Records(MemoryStore):
     """Records that can be old, or unreadable."""
@@ -76,13 +78,19 @@ class Site:
                 path.chmod(0o644)
         await self.records.commit(Put(Kind.BOOTCONFIG, name, {"name": name, **files, **fields}, name))
 
-    async def problems(self):
+    async def findings(self):
         """Run a round. The directories of pytest are closed to other users, which does not count."""
         outcome = await self.keeper.look()
         ours = [path for path in outcome.update.closed if path in (self.root, self.store)]
         findings = check_outcome(replace_closed(outcome, ours), self.root)
         msgspec.json.encode([(str(one.detail), str(one.todo), one.items) for one in findings])
-        return [(one.level, one.cause) for one in findings if one.level != "ok"]
+        return findings
+
+    async def problems(self):
+        return [(one.level, one.cause) for one in await self.findings() if one.level != "ok"]
+
+    async def details(self):
+        return [str(one.detail) for one in await self.findings()]
 
     def served(self):
         return [(self.link / part).read_text() for part in ("kernel", "initramfs")]
@@ -258,7 +266,6 @@ def hide_behind_odd_name(site):
     ("harm", "problem"),
     [
         (lambda site: site.faults.update({"kernel.1": DAMAGED}), ("failed", "boot-file")),
-        (lambda site: site.faults.update({"kernel.1": ON_ITS_WAY}), ("warning", "boot-file-awaited")),
         (lambda site: (site.store / "kernel.1").unlink(), ("failed", "boot-file")),
         (lambda site: relink(site.store / "kernel.1", __file__), ("failed", "boot-file")),
         (lambda site: (site.store / "kernel.1").chmod(0o640), ("failed", "boot-file-private")),
@@ -271,6 +278,51 @@ def hide_behind_odd_name(site):
 async def test_what_cannot_be_repaired_is_a_finding_at_once(site, harm, problem):
     harm(site)
     assert await site.problems() == [problem]
+
+
+async def test_a_set_in_force_gets_the_patience_of_a_new_one_to_be_verified_again(site):
+    site.faults = {"kernel.1": UNREAD}  # As after a chown.
+    assert await site.problems() == []
+    assert await site.details() == ["0 of 1 boot sets are up to date, 1 not verified yet"]
+    assert await site.metrics() == {"ok": 1, "unverified": 1}
+
+    site.clock.move(PATIENCE)
+    assert await site.problems() == [("warning", "boot-file-awaited")]
+    assert await site.details() == ["nodes get an unverified boot set of compute (its kernel is not verified yet)"]
+
+    site.faults = {}
+    assert await site.details() == ["1 of 1 boot sets are up to date"]
+    assert await site.metrics() == {"ok": 1, "current": 1}
+
+
+@pytest.mark.parametrize(
+    ("harm", "problem"),
+    [
+        (lambda site: site.faults.update({"initramfs.1": DAMAGED}), ("failed", "boot-file")),
+        (lambda site: (site.store / "kernel.1").unlink(), ("warning", "boot-file-awaited")),
+        (lambda site: (site.store / "kernel.1").write_text("x"), ("warning", "boot-file-awaited")),
+        (lambda site: (site.store / "kernel.1").chmod(0o640), ("warning", "boot-file-awaited")),
+        (lambda site: (site.store / "initramfs.1").unlink(), ("warning", "boot-file-awaited")),
+        (lambda site: (site.link / "boot.ipxe").write_text("x"), ("warning", "boot-file-awaited")),
+    ],
+    ids=["corrupt", "missing", "overwritten", "private", "other missing", "script"],
+)
+async def test_an_awaited_file_hides_no_fault_of_the_set_in_force(site, harm, problem):
+    site.faults = {"kernel.1": UNREAD, "initramfs.1": UNREAD}
+    harm(site)
+    assert await site.problems() == [problem]
+    assert (await site.details())[0].startswith("nodes still get the faulty boot set of compute")
+    assert await site.metrics() == {"ok": 1, "none": 1}
+
+
+async def test_an_unverified_file_does_not_make_the_former_set_faulty(site):
+    await site.put(2, cmdline="quiet ; shell")
+    site.faults = {"kernel.1": UNREAD}
+    assert await site.problems() == [("warning", "boot-cmdline")]
+    assert (await site.details())[0].startswith("nodes still get the previous boot set of compute")
+
+    site.faults = {"kernel.1": DAMAGED}
+    assert await site.problems() == [("failed", "boot-cmdline")]
 
 
 @pytest.mark.parametrize("harm", ["store/kernel.1", "boot/compute/boot.ipxe"])

@@ -37,12 +37,15 @@ def format_in_force(boot_set: SetHeads | None) -> str | None:
 
 
 def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
-    """Return a sentence for each head on which one of the sets is not active."""
-    return [
-        Message("{} does not serve the current version of {}: {}.", head(uid, "Head "), boot_set.name, reason)
-        for boot_set in sets
-        for uid, reason in boot_set.behind.items()
-    ]
+    """Return a sentence for each head on which one of the sets is not known to be active."""
+    return [_describe_head(boot_set, uid) for boot_set in sets for uid in boot_set.behind]
+
+
+def _describe_head(boot_set: SetHeads, uid: str) -> Message:
+    values = head(uid, "Head "), boot_set.name, boot_set.behind[uid]
+    if uid in boot_set.awaiting:  # It may serve the current set, and only have to verify it again.
+        return Message("{} is waiting for the files of {}: {}.", *values)
+    return Message("{} does not serve the current version of {}: {}.", *values)
 
 
 def describe_mislabelled(sets: Iterable[SetHeads]) -> list[Message]:

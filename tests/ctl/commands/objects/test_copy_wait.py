@@ -5,8 +5,10 @@ import json
 import pytest
 
 from agent.base.text import advice
+from agent.boot.wire import SetHeads
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
 from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.commands.objects.formats import describe_behind
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
 from agent.ctl.commands.objects.rollout.copies import count_copies, wait_for_copies
 from agent.ctl.commands.objects.views import copy_count
@@ -118,3 +120,12 @@ def test_wait_ends_with_the_copies_if_the_agent_knows_no_boot_sets(tmp_path):
     with scripted(tmp_path, cluster("present") | {"GET /bootconfigs/sets": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "images", "set", "a", "--wait")
     assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "Its files are on 2 of 2 heads.")
+
+
+def test_a_head_that_verifies_a_set_is_not_said_to_serve_another_one():
+    behind = {ONE: "its image is not verified yet", TWO: "it is down"}
+    boot_set = SetHeads("uid", "node", "url", is_refused=False, in_force=[], behind=behind, awaiting=[ONE])
+    assert list(map(str, describe_behind([boot_set]))) == [
+        f"Head {ONE} is waiting for the files of node: its image is not verified yet.",
+        f"Head {TWO} does not serve the current version of node: it is down.",
+    ]
