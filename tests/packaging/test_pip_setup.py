@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from tests.journey.shell import WORK, type_command
 from tests.packaging import wheels
 from tests.support.booted import installing
 from tests.support.heads import directory
@@ -84,6 +85,13 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     head.run("clusterware-head-agent", "--check-config")
     head.reload_agent()
     head.run("systemd-analyze", "verify", "--man=no", UNIT, "clusterware-head-agent-etcd.service")
+
+    # RHEL's PATH for sudo lacks /usr/local.
+    head.write("/etc/sudoers.d/path", "Defaults secure_path=/usr/sbin:/usr/bin\n", 0o440)
+    head.run("mkdir", "-p", WORK)
+    advice = type_command(head, "sudo /usr/local/bin/cw-headctl files restore absent").screen.splitlines()[-1]
+    assert type_command(head, advice).status == 0
+    assert advice.split()[:2] == ["sudo", "/usr/local/bin/cw-headctl"]
 
     # A second setup changes nothing.
     process = head.show(UNIT, "MainPID")

@@ -74,11 +74,15 @@ class Command:
         chained = tuple(Chained(one.operator, tuple(change(one.words))) for one in self.chained)
         return replace(self, words=tuple(change(self.words)), chained=chained)
 
-    def __str__(self) -> str:  # type: ignore[explicit-override]
-        line = " ".join(map(shell_quote, self.words))
+    def format(self, quote: Callable[[str], str]) -> str:
+        """Return the line for a shell whose words are quoted in this way."""
+        line = " ".join(map(quote, self.words))
         for one in self.chained:
-            line += f"{' ' * (one.operator != ';')}{one.operator} {' '.join(map(shell_quote, one.words))}"
+            line += f"{' ' * (one.operator != ';')}{one.operator} {' '.join(map(quote, one.words))}"
         return line
+
+    def __str__(self) -> str:  # type: ignore[explicit-override]
+        return self.format(shell_quote)
 
 
 @dataclass(frozen=True, slots=True)

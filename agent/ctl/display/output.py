@@ -10,10 +10,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TextIO
 
 from agent.base.text.advice import CTL, Message, Text
-from agent.ctl.display.blocks import Line, select_diagnostics
+from agent.ctl.display.blocks import Block, Line, select_diagnostics
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.pipe import format_for_pipe
 from agent.ctl.display.result import AnyResult, notice
+from agent.ctl.display.sudo import add_sudo, came_through_sudo
 from agent.log.facts import mask_message
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ def print_result(result: AnyResult, *, as_json: bool) -> None:
     if terminal := open_terminal(sys.stdout):
         lines = terminal.render(result.for_terminal())
     else:
-        blocks = result.for_pipe()
+        blocks = _list_plain_blocks(result, sys.stdout)
         lines = format_for_pipe(blocks)
         diagnostics = select_diagnostics(blocks)
     for line in lines:
@@ -46,10 +47,17 @@ def format_result(result: AnyResult, stream: TextIO, *, with_diagnostics: bool =
     """Return the lines of a result, in the form for that stream."""
     if terminal := open_terminal(stream):
         return terminal.render(result.for_terminal())
-    blocks = result.for_pipe()
+    blocks = _list_plain_blocks(result, stream)
     if with_diagnostics:
         blocks += select_diagnostics(blocks)
     return format_for_pipe(blocks)
+
+
+def _list_plain_blocks(result: AnyResult, stream: TextIO) -> list[Block]:
+    """Return the blocks for a pipe. A terminal gets them too, if rich does not load."""
+    if stream.isatty() and came_through_sudo():
+        result = result.rendered(lambda message: message.map_commands(add_sudo))
+    return result.for_pipe()
 
 
 def set_head_namer(namer: Callable[[str], str]) -> None:
@@ -72,7 +80,7 @@ def open_terminal(stream: TextIO) -> Terminal | None:
     except Exception:  # noqa: BLE001  # A damaged library can raise anything, and `doctor` must still report it.
         return None
     coloured = can_redraw(stream) and not os.environ.get("NO_COLOR")
-    return Terminal(_measure_width(stream), time.time(), coloured, stream.encoding, _name_head)
+    return Terminal(_measure_width(stream), time.time(), coloured, stream.encoding, _name_head, came_through_sudo())
 
 
 def _measure_width(stream: TextIO) -> int:

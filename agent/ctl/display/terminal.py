@@ -32,6 +32,7 @@ from agent.ctl.display.blocks import (
 )
 from agent.ctl.display.column_widths import GAP, fit_columns, measure_table
 from agent.ctl.display.formats import format_age, sanitize
+from agent.ctl.display.sudo import add_sudo
 
 _COLOURS = {
     "green": "up ok ready done +",
@@ -56,6 +57,8 @@ class Terminal:
     encoding: str = "utf-8"
     name_head: Callable[[str], str] = str
     """Returns the name of a head for its uid. Any other text is returned as it is."""
+    uses_sudo: bool = False
+    """The reader came through sudo."""
 
     def render(self, blocks: Iterable[Block]) -> list[str]:
         """Return the lines. Only a command or another value that must stay whole can make one too long."""
@@ -88,7 +91,7 @@ class Terminal:
 
     def _command(self, command: Command, indent: str) -> Text:
         """A long command is indented only as far as it fits."""
-        line = self._printable(str(command.rewrite(self._name_operand)))
+        line = self._printable(self._for_people(command.rewrite(self._name_operand)))
         return Text.assemble(indent[: max(self.width - cell_len(line), 0)], (line, "bold"))
 
     def _name_operand(self, words: Sequence[str]) -> Sequence[str]:
@@ -136,7 +139,9 @@ class Terminal:
         return self._printable("".join(map(self._for_people, parts)))
 
     def _for_people(self, part: Part | Command) -> str:
-        """Return a head by its name, and a time as an age."""
+        """Return a head by its name, a time as an age, and a command as this reader must type it."""
+        if isinstance(part, Command) and self.uses_sudo:
+            return str(add_sudo(part))
         if isinstance(part, Command) or part.value is None:
             return str(part)
         if part.kind == "head":
