@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Forbidden, Unavailable
-from agent.systemd.unit_manager import SystemdUnitManager
-from agent.systemd.units import JobType, SystemdDisconnected, UnitSnapshot
+from agent.systemd.unit_manager import JOB_METHODS, SystemdUnitManager
+from agent.systemd.units import JobType, SystemdDisconnected, SystemdSilent, UnitSnapshot
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import (
     ONE,
@@ -25,7 +25,9 @@ from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
-from tests.support.systemd.unit_specs import Spec
+from tests.support.systemd.unit_specs import Behaviour, Spec
+
+SLOW_TO_STOP = "clusterware-t-stubborn.service"
 
 
 class FakeWorld:
@@ -87,6 +89,13 @@ async def world(tmp_path: Path) -> AsyncIterator[FakeWorld]:
     yield world
     await world.systemd.close()
     world.bus.stop()
+
+
+async def answers_at_once(manager: SystemdUnitManager) -> bool:
+    """Return whether the questions before a stop end within one turn of the event loop."""
+    tasks = [asyncio.create_task(manager.is_shutting_down()), asyncio.create_task(manager.is_restarting(ONE))]
+    await asyncio.sleep(0)
+    return all(task.done() for task in tasks)
 
 
 class TestUnitTable(UnitTableContract):
@@ -169,6 +178,51 @@ class TestOnlyHere:
         assert not starting.done()
         await world.systemd.connect()
         assert await starting == "done"
+
+    @pytest.mark.parametrize("is_noticed", [True, False])
+    @pytest.mark.parametrize(
+        ("verb", "state"), [(JobType.RESTART, "running"), (JobType.STOP, "stopping"), (JobType.STOP, "running")]
+    )
+    async def test_the_reason_for_a_stop_is_known_across_a_reexec(
+        self, running: RunningManager, world: FakeWorld, verb: JobType, state: str, *, is_noticed: bool
+    ) -> None:
+        world.systemd.install(SLOW_TO_STOP, Spec(behaviour=Behaviour.STUBBORN))
+        await running.manager.run_job(JobType.START, SLOW_TO_STOP, TIMEOUT)
+        world.systemd.state = state
+        world.systemd._queue(JOB_METHODS[verb], SLOW_TO_STOP)
+        world.systemd.hang()
+        if is_noticed:
+            await world.systemd.disconnect()
+            await running.recorder.until(lambda: isinstance(running.recorder.events[-1], SystemdDisconnected))
+        answers = asyncio.gather(running.manager.is_restarting(SLOW_TO_STOP), running.manager.is_shutting_down())
+        await asyncio.sleep(0)
+        if not is_noticed:
+            await world.systemd.disconnect()
+        world.systemd.resume()
+        await world.systemd.connect()
+        assert await answers == [verb is JobType.RESTART, state == "stopping"]
+
+    @pytest.mark.release
+    async def test_a_stop_goes_on_if_systemd_stays_away(self, running: RunningManager, world: FakeWorld) -> None:
+        await world.systemd.disconnect()
+        assert not await running.manager.is_restarting(ONE)
+
+    async def test_a_stop_does_not_wait_without_a_bus(self, running: RunningManager, world: FakeWorld) -> None:
+        assert await answers_at_once(world.manager())
+        await world.systemd.disconnect()
+        world.bus.stop()
+        await running.recorder.until(lambda: any("closed the" in str(event) for event in running.recorder.events))
+        assert await answers_at_once(running.manager)
+        mark = running.recorder.mark()
+        world.bus.start()
+        await running.recorder.until(lambda: any("is not on" in str(event) for event in running.recorder.events[mark:]))
+        assert await answers_at_once(running.manager)
+
+    async def test_a_stop_does_not_wait_for_a_systemd_that_hangs(self, world: FakeWorld) -> None:
+        async with RunningManager(SystemdUnitManager(DISKS, world.bus.address, max_silence=0.2)) as running:
+            world.systemd.hang()
+            await running.recorder.until(lambda: isinstance(running.recorder.events[-1], SystemdSilent))
+            assert await answers_at_once(running.manager)
 
     async def test_a_failure_during_a_full_read_is_not_lost(self, running: RunningManager, world: FakeWorld) -> None:
         """The signal for the end of the reload went to the old connection."""
