@@ -322,10 +322,13 @@ class SystemdProxy:
         return bool(code == dbus_interface.CLD_EXITED and status == 0 and main_exit <= active_exit)
 
     async def _only_waits(self, path: str) -> bool:
-        """Return whether a one-shot delays one of WAIT_TARGETS, and has nothing to stop or to reload.
+        """Return whether a one-shot has "wait" in its name, delays one of WAIT_TARGETS, and controls nothing.
 
         The order alone is not enough: ifupdown's networking.service has it too, and its stop takes the network down.
+        Only the name tells a wait from a one-shot that leaves a daemon behind, such as dhclient, which a stop kills.
         """
+        if "wait" not in dbus_interface.unit_name(path).lower():
+            return False
         if dbus_interface.WAIT_TARGETS.isdisjoint(await self.get(path, UNIT_INTERFACE, "Before")):
             return False
         controlled = await asyncio.gather(

@@ -17,10 +17,11 @@ BEFORE_NETWORK = "Before=network-online.target"
 WAIT_ONLINE = "systemd-networkd-wait-online"
 OF_SYSTEMD = [WAIT_ONLINE, f"{WAIT_ONLINE}@eth0", "systemd-time-wait-sync"]
 OUTAGES = {
-    "site-networking": ("ExecStop=/bin/true", BEFORE_NETWORK),
-    "site-cleanup": ("ExecStopPost=/bin/true", BEFORE_NETWORK),
-    "site-reloadable": ("ExecReload=/bin/true", BEFORE_NETWORK),
-    "site-group": ("", f"{BEFORE_NETWORK}\nWants=part.service"),
+    "site-dhclient": ("ExecStart=/bin/sh -c 'setsid sleep infinity &'", BEFORE_NETWORK),
+    "site-wait-networking": ("ExecStop=/bin/true", BEFORE_NETWORK),
+    "site-wait-cleanup": ("ExecStopPost=/bin/true", BEFORE_NETWORK),
+    "site-wait-reloadable": ("ExecReload=/bin/true", BEFORE_NETWORK),
+    "site-wait-group": ("", f"{BEFORE_NETWORK}\nWants=part.service"),
     "site-wait-online-client": ("", "After=network-online.target"),
 }
 """Name -> further settings of [Service] and [Unit]."""
@@ -33,7 +34,7 @@ def units(heads: Heads) -> Iterator[UnitFiles]:
     for name in OF_SYSTEMD:
         stand_in = "[Unit]\nConditionCapability=\n[Service]\nExecStart=\nExecStart=test ! -e /run/offline\n"
         head.write(f"{UNITS}/{name}.service.d/container.conf", stand_in)
-    units.add("part", unit="PartOf=site-group.service", load=False)
+    units.add("part", unit="PartOf=site-wait-group.service", load=False)
     units.add("site-ntpsec-wait", ONE_SHOT, install="[Install]\nWantedBy=time-sync.target", load=False)
     for name, (service, unit) in OUTAGES.items():
         units.add(name, ONE_SHOT + service, unit, load=False)
