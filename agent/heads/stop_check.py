@@ -104,7 +104,8 @@ def _explain_cut(voters: Sequence[EtcdMemberStatus], needed: int, broken: Links)
 
 def _describe_unheard(voter: EtcdMemberStatus) -> Message:
     return Message(
-        "the answers of the etcd of {} do not arrive, as when a firewall closes its port {}",
+        "the answers of the etcd of {} do not arrive in time, "
+        "as when its disk is slow or a firewall closes its port {}",
         advice.head(voter.head_uid),
         voter.peer_url.rpartition(":")[2],
     )

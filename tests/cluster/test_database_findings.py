@@ -74,6 +74,8 @@ def test_a_voter_whose_answers_are_lost_is_named_with_its_port() -> None:
     members = [member("a"), member("b"), EtcdMemberStatus("c", "https://c:52392", healthy=True, is_unheard=True)]
     (finding,) = check_members(members, HEADS[:3], "a", up=HEADS, can_write=True)
     assert (finding.level, finding.subject, finding.cause) == (Level.WARNING, "c", "member-lags")
+    assert finding.detail.endswith("its answers do not arrive in time")
+    assert "disk" in str(finding.todo)
     assert "port 52392" in str(finding.todo)
     (finding,) = check_members(members, HEADS[:3], "a", up=HEADS, can_write=True, rebooting=["c"])
     assert finding.level is Level.OK

@@ -35,7 +35,7 @@ def judge(uid, voters, broken, unheard):
     ("voters", "broken", "unheard", "words"),
     [
         ("abc", "bc", "", "the link between b and c is broken"),
-        ("abc", "", "c", "the etcd of c do not arrive, as when a firewall closes its port 52392"),
+        ("abc", "", "c", "c do not arrive in time, as when its disk is slow or a firewall closes its port 52392"),
         ("abc", "ab ac", "a", None),
         ("ab", "ab", "", None),
         ("abcde", "bc", "", None),
