@@ -125,6 +125,8 @@ def find_addresses(config: Config, fixed: tuple[str, ...] = ()) -> HeadAddresses
                 network = tuple(_resolve(host).intersection(addresses)) or network
     if config.heads.network:
         network = addresses_in(config.heads.network)
+    # A head needs an address in that network for its etcd member, and for its URL unless that is set.
+    needs_address = not (config.etcd.endpoints and config.api.url)
     return HeadAddresses(
         tuple(dict.fromkeys(names)),
         addresses,
@@ -132,7 +134,7 @@ def find_addresses(config: Config, fixed: tuple[str, ...] = ()) -> HeadAddresses
         config.api.url,
         network,
         expiring_addresses(),
-        config.heads.network,
+        config.heads.network if needs_address else "",
     )
 
 

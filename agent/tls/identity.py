@@ -42,7 +42,7 @@ class HeadIdentity:
     returned_address: str | None = None
     """An address that this head gave up because it was lost, and that it could use again."""
     unmatched_network: str = ""
-    """The value of `[heads] network` if this head has no address in it."""
+    """The value of `[heads] network` if this head needs an address in it, and has none."""
 
 
 def describe_unmatched_network(own: HeadIdentity) -> str:

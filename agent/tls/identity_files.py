@@ -61,7 +61,7 @@ class HeadAddresses(Struct, frozen=True):
     """The addresses that other heads may use (`heads.network`, `api.url`, `api.listen`). None: any."""
     expiring_addresses: frozenset[str] = frozenset()
     network: str = ""
-    """The value of `[heads] network`."""
+    """The value of `[heads] network`, if this head needs an address in it."""
 
 
 class IdentityFiles:

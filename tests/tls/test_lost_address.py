@@ -9,8 +9,11 @@ import pytest
 
 from agent.cluster.findings import check_database
 from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.config import Config
+from agent.config.sections import ApiConfig, EtcdConfig, HeadsConfig
 from agent.config.values import NETWORK
 from agent.heads.certificate_findings import check_former_address
+from agent.heads.own_certificate import find_addresses
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.cluster.test_database_findings import NO_QUORUM
 from tests.support.logs import log_lines
@@ -75,6 +78,16 @@ def test_a_network_that_matches_no_address_is_named_with_the_addresses(machine, 
     assert finding.level == level
     assert finding.detail == f"[heads] network = {network} matches none of this head's addresses: {CLUSTER}, {OTHER}"
     assert not machine.check(CLUSTER, OTHER, allowed=(CLUSTER,), network=network, has_quorum=has_quorum)
+
+
+@pytest.mark.parametrize("url", ["", f"https://{CLUSTER}:52390"])
+@pytest.mark.parametrize("endpoints", [(), ("http://etcd:2379",)])
+def test_only_a_head_with_a_url_and_the_etcd_of_the_site_needs_no_address_in_the_network(tmp_path, url, endpoints):
+    config = Config(api=ApiConfig(url=url), etcd=EtcdConfig(endpoints=endpoints), heads=HeadsConfig(network="eht1"))
+    own = IdentityFiles(tmp_path, "a" * 32, lambda: find_addresses(config, (CLUSTER,))).load_or_issue(datetime.now(UTC))
+    is_refused = bool(own.unmatched_network)
+    assert is_refused != bool(url and endpoints)
+    assert bool(check_former_address(own, has_quorum=True)) == is_refused
 
 
 def test_an_interface_that_comes_up_late_has_one_finding(machine):
