@@ -1,7 +1,8 @@
 """Checks the host names in the URLs of other heads, as this head resolves them.
 
 A head's etcd listens only at the first address in its record, and advertises the name in its URL. So that name must
-resolve to this address. A head's own name does not count: Debian resolves it to 127.0.1.1.
+resolve to this address. A head's own name does not count: Debian resolves it to 127.0.1.1. Nor does the name
+of a head that does not run: DNS may have moved it to a survivor, and NAT can only be told from a mistake by an answer.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address
+from itertools import compress
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -35,12 +37,13 @@ class WrongName(Struct, frozen=True):
     """False if no head has these addresses. Then the record may be outdated, or NAT may lead to the head."""
 
 
-def name_checks(members: Callable[[], ClusterMembers]) -> list[DoctorCheck]:
-    """Return the doctor's check of the names of the other heads."""
+def name_checks(members: Callable[[], ClusterMembers], list_up: Callable[[], Collection[str]]) -> list[DoctorCheck]:
+    """Return the doctor's check of the names of the other heads. `list_up` returns the uids of those that are up."""
 
     async def examine() -> DoctorCheckResult:
         try:
             known = members()
+            up = [known.heads[uid] for uid in list_up()]
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
         deadline = asyncio.get_running_loop().time() + PEER_TIMEOUT
@@ -50,8 +53,10 @@ def name_checks(members: Callable[[], ClusterMembers]) -> list[DoctorCheck]:
         unresolved = {name: addresses[name] for name in addresses if name in lookups and not lookups[name]}
         late = [name for name in unresolved if lookups[name] is None]
         suspects = find_wrong_names(others, lookups, known.heads.values())
-        excused = await asyncio.gather(*(_leads_to_agent(suspect, deadline) for suspect in suspects))
-        wrong = [suspect for suspect, is_excused in zip(suspects, excused, strict=True) if not is_excused]
+        running, translated = await asyncio.gather(
+            filter_running(suspects, up, known.heads.values(), deadline), _filter_translated(suspects, deadline)
+        )
+        wrong = [suspect for suspect in running if suspect not in translated]
         findings = check_names(unresolved, late, wrong)
         timeouts = findings if len(late) == len(unresolved) and not wrong else ()
         return DoctorCheckResult(findings, is_complete=None not in lookups.values(), timeouts=timeouts)
@@ -75,6 +80,26 @@ def find_wrong_names(heads: Sequence[Head], lookups: Lookups, cluster: Iterable[
             is_certain = any(address in known or ip_address(address).is_loopback for address in resolved)
             wrong.append(WrongName(name, tuple(sorted(resolved)), head, is_certain))
     return wrong
+
+
+async def filter_running(
+    wrong: Sequence[WrongName], up: Collection[Head], cluster: Collection[Head], deadline: float
+) -> list[WrongName]:
+    """Return the names of the heads that are `up`, or answer at their recorded address by the loop's `deadline`.
+
+    A head may seem down only because its name is wrong. `cluster` has the heads that may have taken over its address.
+    """
+
+    async def is_running(head: Head) -> bool:
+        if head in up:
+            return True
+        address = head.addresses[0]
+        if any(address in other.addresses for other in cluster if other != head):
+            return False
+        # [api] listen may keep the agent off that address, and etcd may be stopped.
+        return any(await asyncio.gather(*(_is_open(address, url, deadline) for url in (head.url, head.peer_url))))
+
+    return list(compress(wrong, await asyncio.gather(*(is_running(one.head) for one in wrong))))
 
 
 def describe_wrong_names(wrong: Sequence[WrongName]) -> str:
@@ -147,13 +172,18 @@ async def _resolve(name: str) -> set[str] | None:
         return set()
 
 
-async def _leads_to_agent(suspect: WrongName, deadline: float) -> bool:
-    """Return whether the agent's port is open at a name whose addresses no record has."""
-    if suspect.is_certain:
-        return False
+async def _filter_translated(suspects: Sequence[WrongName], deadline: float) -> list[WrongName]:
+    """Return the names whose addresses no record has, but at which the agent's port is open, as through NAT."""
+    foreign = [one for one in suspects if not one.is_certain]
+    are_open = await asyncio.gather(*(_is_open(one.resolved[0], one.head.url, deadline) for one in foreign))
+    return list(compress(foreign, are_open))
+
+
+async def _is_open(address: str, url: str | None, deadline: float) -> bool:
+    """Return whether the port of `url` accepts a connection at `address`."""
     try:
         async with asyncio.timeout_at(deadline):
-            _, writer = await asyncio.open_connection(suspect.resolved[0], urlsplit(suspect.head.url or "").port or 443)
+            _, writer = await asyncio.open_connection(address, urlsplit(url or "").port or 443)
     except OSError:  # TimeoutError is an OSError.
         return False
     writer.close()

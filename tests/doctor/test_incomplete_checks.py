@@ -72,7 +72,7 @@ async def test_a_lookup_that_times_out_is_incomplete(
 
     monkeypatch.setattr(socket, "getaddrinfo", fail)
     heads = {"other": Head("", url="https://head2.invalid:52390")}
-    checks = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1))
+    checks = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1), heads.keys)
     assert (await run(checks, "names")).is_complete == is_complete
 
 

@@ -134,7 +134,7 @@ async def test_only_a_name_whose_lookup_fails_does_not_resolve(
     monkeypatch.setattr(socket, "getaddrinfo", fail)
     hosts = ("127.0.0.2", "[::1]", "head2.invalid")
     heads = {host: Head("", addresses=("127.0.0.2",), url=f"https://{host}:52390") for host in hosts}
-    (check,) = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1))
+    (check,) = name_checks(lambda: ClusterMembers("cluster", "own", heads, {}, 1), heads.keys)
     *_, names = await examine(clinic, await check.run())
     assert (names.cause, names.items) == ("name-unresolved", ("head2.invalid",))
     assert ("not resolve" in names.detail) == bool(names.todo) == has_failed

@@ -17,6 +17,9 @@ from agent.tls.cluster_members import ClusterMembers, Head
 from tests.cluster.join.test_join import Cluster
 
 RIGHT, CAMPUS, CAMPUS6, OWN, FOREIGN = "10.1.0.2", "192.0.2.2", "2001:db8::2", "10.1.0.1", "198.51.100.2"
+RECORDED = "127.0.0.2"
+NAT = "0.0.0.0"
+"""No head has this address, and it is not a loopback address, but a connection to it stays on this machine."""
 THIS = Head("", addresses=(OWN,), url="https://head1:52390", peer_url="https://head1:52392")
 OTHER = Head("", addresses=(RIGHT, CAMPUS, CAMPUS6), url="https://head2:52390", peer_url="https://head2:52392")
 
@@ -36,8 +39,20 @@ def dns(monkeypatch):
     return table
 
 
-async def examine(**others):
-    (check,) = name_checks(lambda: ClusterMembers("cluster", "this", {"this": THIS, **others}, {}, 1))
+@pytest.fixture
+def absent():
+    """A head at whose recorded address nothing listens, and a function that opens the port of one of its URLs."""
+    with socket.socket() as agent, socket.socket() as etcd:
+        sockets = {"url": agent, "peer_url": etcd}
+        for one in sockets.values():
+            one.bind((RECORDED, 0))
+        urls = {field: f"https://head2:{one.getsockname()[1]}" for field, one in sockets.items()}
+        yield Head("", addresses=(RECORDED,), **urls), lambda field: sockets[field].listen()
+
+
+async def examine(*, are_up=True, **others):
+    members = ClusterMembers("cluster", "this", {"this": THIS, **others}, {}, 1)
+    (check,) = name_checks(lambda: members, lambda: members.heads if are_up else ["this"])
     return (await check.run()).findings
 
 
@@ -97,17 +112,51 @@ async def test_a_name_that_does_not_resolve_hides_no_wrong_one(dns):
     assert f"`{RIGHT} head2`" in finding.todo
 
 
+@pytest.mark.parametrize("port", ["url", "peer_url"])
+@pytest.mark.parametrize("resolved", [NAT, OWN], ids=["behind NAT", "moved to a survivor"])
+async def test_the_name_of_a_head_is_reported_only_while_it_runs(dns, absent, resolved, port):
+    other, listen = absent
+    dns["head2"] = [resolved]
+    assert not await examine(other=other, are_up=False)
+    assert await examine(other=other, are_up=True)
+    listen(port)
+    assert await examine(other=other, are_up=False)  # The wrong name may be why it seems down.
+
+
+async def test_a_replacement_at_the_address_of_a_dead_head_does_not_pass_for_it(dns, absent):
+    dead, listen = absent
+    listen("url")
+    dns["head2"] = [OWN]
+    assert not await examine(dead=dead, new=Head("", addresses=dead.addresses), are_up=False)
+    cluster = JoinResponse("cluster", "e7cd", to_builtins({"dead": dead, "survivor": replace(THIS, peer_url=None)}))
+    await check_cluster_names(replace(Cluster().request, addresses=dead.addresses), cluster, "survivor")
+
+
+@pytest.mark.parametrize("port", ["url", "peer_url"])
+async def test_a_name_that_leads_to_a_survivor_refuses_a_join_only_while_its_head_runs(dns, absent, port):
+    other, listen = absent
+    request = Cluster().request
+    cluster = JoinResponse("cluster", "e7cd", to_builtins({"other": other, "survivor": THIS}))
+    dns.update(head1=[OWN], head2=[OWN])
+    await check_cluster_names(request, cluster, "survivor")
+    with pytest.raises(Conflict, match=f"head2 resolves to {OWN}"):
+        await check_cluster_names(request, cluster, "other")
+    listen(port)
+    with pytest.raises(Conflict, match=f"head2 resolves to {OWN}"):
+        await check_cluster_names(request, cluster, "survivor")
+
+
 async def test_a_head_does_not_join_a_cluster_whose_name_it_resolves_wrongly(dns):
     request = Cluster().request
     cluster = JoinResponse("cluster", "e7cd", {"other": to_builtins(OTHER)})
     dns["head2"] = [CAMPUS]
     with pytest.raises(Conflict, match=f"head2 resolves to {CAMPUS}.*`{RIGHT} head2`"):
-        await check_cluster_names(request, cluster)
-    await check_cluster_names(replace(request, uid="other"), cluster)
-    await check_cluster_names(replace(request, url=OTHER.url), cluster)
+        await check_cluster_names(request, cluster, "other")
+    await check_cluster_names(replace(request, uid="other"), cluster, "other")
+    await check_cluster_names(replace(request, url=OTHER.url), cluster, "other")
     for resolved in (RIGHT, FOREIGN):
         dns["head2"] = [resolved]
-        await check_cluster_names(request, cluster)
+        await check_cluster_names(request, cluster, "other")
 
 
 @pytest.mark.parametrize(
