@@ -8,6 +8,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.references.roots.host_listing import MAX_ENTRIES
+from agent.files.references.texts.reader import MAX_SMALL_TREES_SIZE
 from tests.files.references.roots.test_host_texts import make_reader
 from tests.files.unused.test_unread_menus import arrange, assert_goes_on, assert_stops, head  # noqa: F401
 from tests.support.machine.disk_faults import covered, disconnected, unanswered
@@ -143,6 +144,19 @@ async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, scr
     assert [file["filename"] for file in listing["data"]] == ["old.img"]
     assert {basename(text["filename"]) for text in listing["meta"]["unread"]} == {"rescue.cfg", "grub"}
     await assert_goes_on(head)
+
+
+@pytest.mark.release
+@pytest.mark.room
+@pytest.mark.programs("mksquashfs")
+async def test_the_texts_of_a_linked_medium_crowd_out_none_of_the_site(head, mount):  # noqa: F811
+    for number in range(2 * MAX_SMALL_TREES_SIZE // 2**19):
+        put(head.directory, f"dvd/manual/{number}.html", "a" + " " * 2**19)
+    mount("""medium el9; own site; ln -s $STORE/{el9,site} $TOP/srv/tftp
+        text site/main.cfg; text site/hosts/n1 "$LIVE"; yes '' | head -c 600K >> site/hosts/n1""")
+    listing = await head.answer("GET", "/head/files/unused")
+    assert [file["filename"] for file in listing["data"]] == ["old.img"]
+    assert "unread" not in listing["meta"]
 
 
 @pytest.mark.release
