@@ -31,10 +31,12 @@ class KeptNames:
         """Return the reason of a boot loader or its module, or None. Only DHCP or another loader names one.
 
         The kind rules out a kernel such as `vmlinuz-6.1.0`, and a unified kernel image. `size` is in bytes.
+        Neither matters for the target of a link with such a name.
         """
-        if not self._is_tftp_root or kind != OTHER_KIND or size > MAX_LOADER_SIZE:
+        if not self._is_tftp_root:
             return None
-        if not any(map(_LOADER.search, self._list_names(filename))):
+        is_loader = kind == OTHER_KIND and size <= MAX_LOADER_SIZE and _LOADER.search(filename)
+        if not is_loader and not any(map(_LOADER.search, self._index.links.get(filename, ()))):
             return None
         return "looks like a boot loader or one of its modules, and the store is a TFTP root"
 
@@ -43,9 +45,6 @@ class KeptNames:
 
         The disk may have names in both, so it would not help to force UTF-8.
         """
-        if self._encoding == "utf-8" or all(name.isascii() for name in self._list_names(filename)):
+        if self._encoding == "utf-8" or all(name.isascii() for name in self._index.aliases_of(filename)):
             return None
         return f"has a name that is not ASCII, and the agent's locale is {self._encoding}, so it may miss a reference"
-
-    def _list_names(self, filename: str) -> list[str]:
-        return self._index.aliases_of(filename)

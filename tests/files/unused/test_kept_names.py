@@ -71,6 +71,7 @@ async def test_a_loader_keeps_the_target_of_its_link_and_its_hard_links(head):
     put(head.store, "syslinux/6.04")
     (head.store / "current").symlink_to("syslinux/6.04")
     (head.store / "pxelinux.0").symlink_to("current")
+    (head.store / "ipxe.0").symlink_to(put(head.store, "ipxe.lkrn", KERNEL).name)
     (head.store / "ipxe.bin").hardlink_to(put(head.store, "ipxe.efi"))
     assert await head.unused() == {"old.img"}
 
