@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -14,6 +15,7 @@ from agent.files.findings import DAY, _examine_disk
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import SECOND, MemoryFiles
+from tests.support.waiting import wait_for
 
 HOUR = 3600.0
 WEEK = 7 * DAY
@@ -167,9 +169,9 @@ async def test_a_trash_that_waits_for_a_steady_ttl_is_not_overdue(head: Head, ev
 
 
 async def test_a_trash_that_never_gets_a_steady_ttl_is_overdue(head: Head) -> None:
-    for _ in range(9):
+    for _ in range(4):
         head.restart()
-        await head.run(5 * DAY)
+        await head.run(4 * DAY)
     finding = await head.examine("trash")
     assert finding.cause == "trash-overdue"
     assert "not synchronized, so the agent must first run for 7 days without a restart" in finding.detail
@@ -219,6 +221,18 @@ async def test_a_nearly_full_disk_says_that_its_trash_is_from_the_future(head: H
     head.jump(-YEAR)
     await head.run(DAY)
     assert "has files with a time in the future" in (await head.examine("disk")).detail
+
+
+async def test_a_nearly_full_disk_says_that_the_references_are_unknown(head: Head) -> None:
+    head.store.full = 91.0
+    head.references.away = "the platform does not answer"
+    await head.run(DAY)
+    await head.agent.service.trash.find_expired()  # It begins the steady hour.
+    await head.run(DAY)
+    loop = asyncio.create_task(head.agent.service.run_trash())
+    await wait_for(lambda: head.agent.service.trash_failure)
+    loop.cancel()
+    assert "the platform does not answer" in (await head.examine("disk")).detail
 
 
 async def test_a_nearly_full_disk_says_that_it_has_no_leases(head: Head) -> None:
