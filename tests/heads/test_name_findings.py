@@ -123,6 +123,12 @@ async def test_the_name_of_a_head_is_reported_only_while_it_runs(dns, absent, re
     assert await examine(other=other, are_up=False)  # The wrong name may be why it seems down.
 
 
+async def test_a_name_at_which_nat_leads_to_the_agent_raises_nothing(dns):
+    dns["head2"] = [NAT]
+    with socket.create_server(("127.0.0.1", 0)) as agent:
+        assert not await examine(other=replace(OTHER, url=f"https://head2:{agent.getsockname()[1]}"))
+
+
 async def test_a_replacement_at_the_address_of_a_dead_head_does_not_pass_for_it(dns, absent):
     dead, listen = absent
     listen("url")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Forbidden, Unavailable
+from agent.systemd.bus import NO_REPLY
 from agent.systemd.unit_manager import JOB_METHODS, SystemdUnitManager
 from agent.systemd.units import JobType, SystemdDisconnected, SystemdSilent, UnitSnapshot
 from tests.contracts.unit_details import UnitDetailsContract
@@ -23,7 +24,7 @@ from tests.contracts.unit_manager import (
 )
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
-from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.fake_systemd import FakeSystemd, Refusal
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
 
@@ -95,7 +96,8 @@ async def answers_at_once(manager: SystemdUnitManager) -> bool:
     """Return whether the questions before a stop end within one turn of the event loop."""
     tasks = [asyncio.create_task(manager.is_shutting_down()), asyncio.create_task(manager.is_restarting(ONE))]
     await asyncio.sleep(0)
-    return all(task.done() for task in tasks)
+    still_waiting = [task.cancel() for task in tasks]
+    return not any(still_waiting)
 
 
 class TestUnitTable(UnitTableContract):
@@ -202,20 +204,43 @@ class TestOnlyHere:
         await world.systemd.connect()
         assert await answers == [verb is JobType.RESTART, state == "stopping"]
 
+    async def test_a_stop_does_not_need_the_units_after_a_reexec(
+        self, running: RunningManager, world: FakeWorld
+    ) -> None:
+        def time_out() -> None:
+            world.systemd.before["ListUnitsByPatterns"] = time_out
+            raise Refusal(NO_REPLY, "there are many units")
+
+        await world.systemd.begin_reexec()
+        await running.recorder.until(lambda: any("is not on" in str(event) for event in running.recorder.events))
+        world.systemd.before["ListUnitsByPatterns"] = time_out
+        world.systemd.state = "stopping"
+        await world.systemd.connect()
+        assert await running.manager.is_shutting_down()
+
     @pytest.mark.release
     async def test_a_stop_goes_on_if_systemd_stays_away(self, running: RunningManager, world: FakeWorld) -> None:
         await world.systemd.disconnect()
         assert not await running.manager.is_restarting(ONE)
 
-    async def test_a_stop_does_not_wait_without_a_bus(self, running: RunningManager, world: FakeWorld) -> None:
+    async def test_a_stop_does_not_wait_after_the_bus_ends(self, running: RunningManager, world: FakeWorld) -> None:
         assert await answers_at_once(world.manager())
         await world.systemd.disconnect()
         world.bus.stop()
-        await running.recorder.until(lambda: any("closed the" in str(event) for event in running.recorder.events))
-        assert await answers_at_once(running.manager)
         mark = running.recorder.mark()
         world.bus.start()
         await running.recorder.until(lambda: any("is not on" in str(event) for event in running.recorder.events[mark:]))
+        assert await answers_at_once(running.manager)
+
+    async def test_a_stop_does_not_wait_for_a_bus_that_refuses(self, running: RunningManager, world: FakeWorld) -> None:
+        Path(world.bus.address.removeprefix("unix:path=")).unlink()
+        await world.systemd.begin_reexec()
+        await running.recorder.until(lambda: any("cannot connect" in str(event) for event in running.recorder.events))
+        assert await answers_at_once(running.manager)
+
+    async def test_a_stop_does_not_wait_for_a_tracker_that_has_ended(self, world: FakeWorld) -> None:
+        async with RunningManager(world.manager()) as running:
+            pass
         assert await answers_at_once(running.manager)
 
     async def test_a_stop_does_not_wait_for_a_systemd_that_hangs(self, world: FakeWorld) -> None:
