@@ -21,6 +21,7 @@ from agent.ctl.client.head_lookup import request_roster
 from agent.ctl.commands.doctor import render_examination, run_doctor
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.options import Arguments, add_config_option
+from agent.ctl.commands.shared.signals import create_file
 from agent.ctl.display.blocks import Block, Table, in_pipe
 from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result
@@ -119,16 +120,11 @@ def _write_archive(path: str, heads: Iterator[HeadFiles]) -> list[ArchivedHead]:
     """Write a new archive, completely or not at all. Raises OSError, for a bad path before any head is asked."""
     directory = os.path.basename(path).partition(".")[0] or "report"
     archived = []
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    try:
-        with open(descriptor, "wb") as file, tarfile.open(fileobj=file, mode="w:gz") as archive:
-            for head in heads:
-                for name, text in head.texts.items():
-                    _add_file(archive, f"{directory}/{head.uid}/{name}", text)
-                archived.append(ArchivedHead(head.uid, ", ".join(head.texts) or None, head.missing))
-    except BaseException:
-        os.unlink(path)
-        raise
+    with create_file(path) as file, tarfile.open(fileobj=file, mode="w:gz") as archive:
+        for head in heads:
+            for name, text in head.texts.items():
+                _add_file(archive, f"{directory}/{head.uid}/{name}", text)
+            archived.append(ArchivedHead(head.uid, ", ".join(head.texts) or None, head.missing))
     return archived
 
 

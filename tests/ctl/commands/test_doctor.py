@@ -123,6 +123,13 @@ def test_a_report_works_without_an_agent(tmp_path: Path) -> None:
     assert "no agent answers" in texts(archive)["this-head/doctor.txt"]
 
 
+def test_a_report_keeps_a_file_that_exists(tmp_path: Path) -> None:
+    archive = tmp_path / "report.tar.gz"
+    archive.write_text("mine")
+    assert "File exists" in ctl(tmp_path / "none", "report", str(archive)).stderr
+    assert archive.read_text() == "mine"
+
+
 @pytest.mark.parametrize("filesystem", ["tmpfs", RARE_XFS])
 @pytest.mark.root
 def test_a_report_on_a_full_disk_leaves_nothing(tmp_path: Path, filesystem: str) -> None:

@@ -16,6 +16,7 @@ from agent.ctl.client.api import decode, request
 from agent.ctl.commands.database import backup_views as views
 from agent.ctl.commands.database.results import SavedFile
 from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.commands.shared.signals import create_file
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.result import Result
 from agent.database.packed_backups import describe_packed
@@ -96,20 +97,15 @@ def _read_document(path: str) -> dict[str, Any]:
 
 def _write_document(path: str, text: str) -> None:
     """Replace a file, completely or not at all."""
-    import tempfile  # The other commands of `database` start without it.
-
     if os.path.exists(path) and not os.path.isfile(path):
         raise CliError(f"cannot save to {path}: it is not a regular file. For standard output, use -", ExitStatus.USAGE)
     target = os.path.realpath(path)
+    draft = os.path.join(os.path.dirname(target), f".{os.urandom(8).hex()}")
     try:
-        with tempfile.NamedTemporaryFile("w", dir=os.path.dirname(target), prefix=".", delete=False) as file:
-            try:
-                file.write(text)
-                file.flush()
-                os.fsync(file.fileno())
-                os.rename(file.name, target)
-            except BaseException:
-                os.unlink(file.name)
-                raise
+        with create_file(draft) as file:
+            file.write(text.encode())
+            file.flush()
+            os.fsync(file.fileno())
+            os.rename(draft, target)
     except OSError as err:
         raise CliError(f"cannot save to {path}: {err.strerror}") from None

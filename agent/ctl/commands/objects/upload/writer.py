@@ -17,8 +17,8 @@ from agent.ctl.commands.objects.records import ObjectKind, ReceivedObject, read_
 from agent.ctl.commands.objects.results import WrittenFile
 from agent.ctl.commands.objects.upload import compat
 from agent.ctl.commands.objects.upload.input_file import InputFile
-from agent.ctl.commands.objects.upload.signals import unwind_on_signals
 from agent.ctl.commands.objects.upload.transfer import upload_object
+from agent.ctl.commands.shared.signals import unwind_on_signals
 from agent.ctl.display.errors import CliError, after_changes
 from agent.ctl.display.output import print_error
 from agent.images.wire import ChangeMeta, Fields, FileInStore
