@@ -11,6 +11,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
 
+import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -22,6 +23,8 @@ from agent.base.host import selinux
 from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
+
+log = structlog.get_logger()
 
 _MAX_SCRIPT_BYTES = 2**16
 
@@ -224,6 +227,8 @@ class BootDirectory:
         for name in [name for name in listing.links if name not in names and min_age is not None]:
             (self.root / name).unlink(missing_ok=True)
             del listing.links[name]
+            # Logged here, because the rest of the round may fail. `object` gives each name a quota of its own.
+            log.info("Boot set withdrawn", object=name)
         unlinked = listing.sets.keys() - listing.links.values()
         self._unlinked_since = {set_id: self._unlinked_since.get(set_id, now) for set_id in unlinked}
         for set_id, since in self._unlinked_since.items():

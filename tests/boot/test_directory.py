@@ -24,6 +24,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 MIN_AGE = Config().files.min_age
@@ -358,6 +359,28 @@ async def test_nothing_is_removed_without_certain_records(site):
     site.records.has_quorum = True
     await site.problems()
     assert os.listdir(site.root) == [".sets"]
+
+
+def list_withdrawn(lines):
+    return sorted(line["object"] for line in lines if line["event"] == "Boot set withdrawn")
+
+
+async def test_the_journal_names_each_set_that_is_withdrawn_once(site):
+    names = [f"rack{number:02}" for number in range(12)]
+    with log_lines() as lines:
+        await site.put(2)
+        for name in names:
+            await site.put(1, name)
+        await site.problems()
+        assert list_withdrawn(lines) == []
+
+        await site.records.commit(*(Delete(Kind.BOOTCONFIG, name) for name in names))
+        body = (await site.records.get(Kind.BOOTCONFIG, "compute")).body
+        await site.records.commit(Put(Kind.BOOTCONFIG, "compute", {**body, "name": "renamed"}, "renamed"))
+        await site.problems()
+        site.clock.move(MIN_AGE)
+        await site.problems()
+    assert list_withdrawn(lines) == ["compute", *names]
 
 
 async def test_a_disk_that_hangs_ends_the_good_state_and_not_the_search_for_unused_files(site):
