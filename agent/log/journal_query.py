@@ -11,9 +11,15 @@ from datetime import datetime
 from functools import cache
 from pathlib import Path
 
+from agent.base.text.advice import Command, Message
 from agent.base.text.forms import parse_duration
 
 DEFAULT_LINES = "100"
+CLOSED_DIRECTORY = Message(
+    "A closed directory, such as /var/log, also hides the journal from the group systemd-journal. To find it: {}",
+    Command(("namei", "-l", "/var/log/journal")),
+)
+"""Advice for a process that has the group, and still cannot read the journal."""
 _PROBE_TIMEOUT = 30.0
 
 

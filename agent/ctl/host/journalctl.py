@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import subprocess
 
+from agent.base.text.advice import Message
 from agent.ctl.display.errors import CliError
-from agent.log.journal_query import select_newest
+from agent.log.journal_query import CLOSED_DIRECTORY, select_newest
 
-MAY_NOT_READ = "you may not read it. Use sudo, or become a member of the group systemd-journal"
+MAY_NOT_READ = Message(
+    "you may not read it. Use sudo, or become a member of the group systemd-journal. {}", CLOSED_DIRECTORY
+)
 JSON_OPTIONS = ("--output=json", "--quiet", "--all")
 """Only JSON lines, and no null for a long field."""
 

@@ -16,6 +16,7 @@ from agent.base.text.formatting import strip_colours
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
 from agent.log.journal_query import (
+    CLOSED_DIRECTORY,
     can_read_journal,
     journalctl_environment,
     unit_journal_command,
@@ -58,8 +59,9 @@ async def check_readable(*, user_units: bool) -> None:
     if not await JOURNAL_READER.run(can_read_journal, user_units=user_units):
         raise Unavailable(
             Message(
-                "there is no journal that the agent may read. Run there as root: {}",
+                "there is no journal that the agent may read. Run there as root: `{}`. {}",
                 Command(("journalctl", "-n", "5"), root=True),
+                CLOSED_DIRECTORY,
             )
         )
 

@@ -40,7 +40,7 @@ def _check_can_read() -> None:
     if can_read_journal():
         return
     if os.geteuid() != 0:
-        raise CliError(f"cannot read the journal: {MAY_NOT_READ}", ExitStatus.DENIED)
+        raise CliError(Message("cannot read the journal: {}", MAY_NOT_READ), ExitStatus.DENIED)
     status = Command(("systemctl", "status", "systemd-journald"))
     raise CliError(Message("cannot read the journal: this head has none. Run: {}", status))
 

@@ -155,7 +155,9 @@ def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, ac
     assert (done.returncode, f"  state         {state}: " in done.stdout) == (status, True)
 
 
-@pytest.mark.parametrize(("output", "text"), [("", "you may not read it"), ("a line", "older than 0.3.0")])
+@pytest.mark.parametrize(
+    ("output", "text"), [("", "you may not read it"), ("", "namei -l /var/log/journal"), ("a line", "older than 0.3.0")]
+)
 @pytest.mark.scripts
 def test_with_an_agent_of_0_2_the_user_must_read_the_journal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output: str, text: str
