@@ -13,7 +13,7 @@ from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden,
 from agent.base.host.names import ETCD_COPY_UNIT
 from agent.base.text.advice import Message, ctl
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
-from agent.systemd.units import ACTIVE_STATES, JobType, Unit, UnitMasked
+from agent.systemd.units import ACTIVE_STATES, POLKIT_DOWN, JobType, Unit, UnitMasked
 
 SYSTEMD_NAME = "org.freedesktop.systemd1"
 SYSTEMD_PATH = "/org/freedesktop/systemd1"
@@ -279,7 +279,9 @@ def to_agent_error(err: BusError, doing: str) -> AgentError:
     word = err.name.rpartition(".")[2]
     if word in ("AccessDenied", "InteractiveAuthorizationRequired", "AuthFailed"):
         return Forbidden(
-            Message("this agent may not {}: run `{}` as root", doing, ctl("config", "apply", root=True)),
+            Message(
+                "this agent may not {}: run `{}` as root. {}", doing, ctl("config", "apply", root=True), POLKIT_DOWN
+            ),
             code="not-allowed",
         )
     if "polkit" in err.message and "polkit" not in doing:  # systemd could not start polkit

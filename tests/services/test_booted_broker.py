@@ -35,4 +35,9 @@ def test_services_are_followed_changed_and_restarted_after_a_crash(heads):
     head.run("cw-headctl", "services", "stop", SERVICE)
     assert head.api("GET", f"/head/service/{SERVICE}").data["service"]["status"] == "down"
     assert head.show(UNIT, "NRestarts") == "0"
+
+    head.systemctl("mask", "--now", "polkit.service")
+    refusal = head.run("cw-headctl", "services", "start", SERVICE, check=False).stdout
+    assert "polkit may be down: run `cw-headctl doctor`" in refusal
+    assert "systemctl unmask polkit.service" in head.run("cw-headctl", "doctor", check=False).stdout
     heads.shut_down(head)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from agent.config import ServicesConfig
 from agent.doctor.finding import Level
 from agent.services.findings import find_own_patterns, to_finding, warn_of_check_without_service
 from agent.services.state.assessment import assess
-from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.facts import Health, Permission, ServiceFacts
 from agent.systemd.units import Unit
 
 
@@ -31,6 +33,25 @@ def test_a_restart_is_not_suggested_if_it_cannot_help() -> None:
     found = find("a", Health(name="a", target="b:1", error="its certificate", restart_may_help=False))
     assert "restart" not in found.todo
     assert "correct [check a]" in found.todo
+
+
+def test_a_check_that_has_never_passed_may_be_wrong() -> None:
+    found = find("a", Health(name="a", target="ntp://localhost", error="no answer within 10 s"))
+    assert "`cw-headctl services restart a`" in found.todo
+    assert "The check has not passed since the service started, so it may be wrong" in found.todo
+    assert "correct [check a]" in found.todo
+
+
+@pytest.mark.parametrize("answer", ["has_passed", "is_outdated"])
+def test_a_check_that_has_passed_before_is_not_doubted(answer: str) -> None:
+    found = find("a", Health(name="a", target="b:1", error="refused", **{answer: True}))
+    assert found.todo.endswith("`cw-headctl services restart a`")
+
+
+def test_a_refusal_may_also_mean_that_polkit_is_down() -> None:
+    found = find("a", None, permission=Permission.NOT_APPLIED)
+    assert "`cw-headctl config apply`" in found.todo
+    assert "polkit may be down: run `cw-headctl doctor`" in found.todo
 
 
 def test_a_health_check_without_a_service_is_a_warning() -> None:

@@ -11,7 +11,7 @@ from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.services.state.facts import Permission, ServiceFacts
 from agent.services.state.slow_stops import KILL, SLOW_STOP, advise_ending_wait
 from agent.services.state.unit_status import OWN_UNIT, join_short_names
-from agent.systemd.units import SystemdDisconnected, SystemdSilent, Trigger, Unit
+from agent.systemd.units import POLKIT_DOWN, SystemdDisconnected, SystemdSilent, Trigger, Unit
 
 DAEMON_RELOAD = command("systemctl", "daemon-reload", root=True)
 RELOAD_AGENT = command("systemctl", "reload", AGENT_UNIT, root=True)
@@ -22,11 +22,11 @@ _START_LIMITS = ("start-limit-hit", "service-start-limit-hit", "unit-start-limit
 def next_command(advice: Message) -> Command | None:
     """Return the last command that root can run at once.
 
-    A reload or `setup` follows an edit, and `disable` and a kill are second choices.
+    A reload or `setup` follows an edit, and `disable`, a kill and `doctor` are second choices.
     """
     for line in reversed(advice.commands):
         is_second_choice = agent_verb(line) == "disable" or line.words[: len(KILL)] == KILL
-        if line not in (DAEMON_RELOAD, RELOAD_AGENT, _SETUP) and not is_second_choice:
+        if line not in (DAEMON_RELOAD, RELOAD_AGENT, _SETUP, *POLKIT_DOWN.commands) and not is_second_choice:
             return line
     return None
 
@@ -103,7 +103,9 @@ def advise_repair(unit: Unit | Trigger) -> Message:
 def advise_applying() -> Message:
     """Advise how to let the agent act on a service."""
     return Message(
-        "as root, run `{}`: until then, the agent may not start or stop it", ctl("config", "apply", root=True)
+        "as root, run `{}`: until then, the agent may not start or stop it. {}",
+        ctl("config", "apply", root=True),
+        POLKIT_DOWN,
     )
 
 
