@@ -18,7 +18,6 @@ from agent.config.parser import ConfigError
 
 _TIMEOUT = 15.0
 """Seconds. nslcd waits 10 for a server before it tries the next one."""
-_LOCAL_SOURCES = ("files", "compat")
 
 
 class LookupTimeout(ConfigError):
@@ -58,18 +57,36 @@ def find_group_id(name: str) -> int | None:
 
 def find_directory_group_id(name: str) -> int | None:
     """Return the number of a group in the directory, even if a local group hides it. Raises LookupTimeout."""
-    found = re.search(r"(?m)^[ \t]*group[ \t]*:([^#\n]*)", _read("/etc/nsswitch.conf"))
-    sources = re.sub(r"\[.*?\]", " ", found[1]).split() if found else []
-    others = " ".join(source for source in sources if source not in _LOCAL_SOURCES)
+    others = " ".join(list_directory_sources(name, _read("/etc/nsswitch.conf"), _read("/etc/group")))
     if not others:
         return None
     entry = _getent(f"the group {name}", f"--service=group:{others}", "group", name)
     return next(iter(_parse_groups(entry).values()), None)  # Active Directory may spell the name differently.
 
 
+def list_directory_sources(name: str, nsswitch: str, group_file: str) -> list[str]:
+    """Return the sources other than /etc/group that may have a group. The texts are those of the two files.
+
+    `compat` asks the source of `group_compat`, if a line `+` or `+NAME` comes before any `-NAME` (nsswitch.conf(5)).
+    """
+    rule = re.search(rf"(?m)^(\+|[+-]{re.escape(name)})(:|$)", group_file)
+    sources = []
+    for source in _parse_sources(nsswitch, "group"):
+        if source not in ("files", "compat"):
+            sources.append(source)
+        elif source == "compat" and rule and rule[1].startswith("+"):
+            sources += _parse_sources(nsswitch, "group_compat") or ["nis"]
+    return sources
+
+
 def read_local_groups() -> dict[str, int]:
     """Return the numbers of the groups in /etc/group, by name."""
     return _parse_groups(_read("/etc/group"))
+
+
+def _parse_sources(nsswitch: str, database: str) -> list[str]:
+    found = re.search(rf"(?m)^[ \t]*{database}[ \t]*:([^#\n]*)", nsswitch)
+    return re.sub(r"\[.*?\]", " ", found[1]).split() if found else []
 
 
 def _parse_users(text: str) -> list[Account]:

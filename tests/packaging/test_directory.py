@@ -116,6 +116,16 @@ def test_the_groups_of_the_directory_survive_a_reboot_and_an_outage(ldap: Direct
     assert is_operator(head)
     assert not problems(head)
 
+    head.run("sh", "-c", "echo +::: >> /etc/group")
+    source = "sss" if ldap.client == "sssd" else "ldap"
+    for lines in (f"group: compat\ngroup_compat: {source}", f"group: {source} files"):
+        head.run("groupmod", "--gid", "777", ADMIN_GROUP)
+        head.write("/etc/nsswitch.conf", f"passwd: files {source}\n{lines}\n")
+        follow(head, problems(head)["admin-group-differs"])
+        assert f"{ADMIN_GROUP}:x:{ADMINS}:" in head.path("/etc/group").read_text()
+        assert is_operator(head)
+        assert not problems(head)
+
 
 @pytest.mark.rare
 @with_each_client

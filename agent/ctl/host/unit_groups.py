@@ -95,8 +95,7 @@ def check_admin_group(local: Mapping[str, int], in_directory: int | None) -> lis
             ctl("doctor"),
         )
         return [warning(_CHECK, ADMIN_GROUP, detail, todo, cause="admin-group-differs")]
-    # groupmod takes the directory's own entry for another group with that number.
-    fix = command("groupmod", "--non-unique", "--gid", str(in_directory), ADMIN_GROUP, root=True).then(_RESTART)
+    fix = _renumber_admin_group(in_directory).then(_RESTART)
     return [warning(_CHECK, ADMIN_GROUP, detail, Message("`{}`", fix), cause="admin-group-differs", command=fix)]
 
 
@@ -136,3 +135,12 @@ def _unnamed_store_group(gid: int) -> Finding:
 def _add_admin_group(gid: int) -> Command:
     """With --root, systemd-sysusers does not ask the directory. groupadd does, and would refuse the name."""
     return command("systemd-sysusers", "--root=/", "--inline", f"g {ADMIN_GROUP} {gid}", root=True)
+
+
+def _renumber_admin_group(gid: int) -> Command:
+    """With --prefix, groupmod finds the group in /etc/group, even if nsswitch.conf names the directory first.
+
+    It ignores the prefix `/`. Unlike `/.`, `//` keeps the paths for which SELinux has labels. It still takes the
+    directory's own entry for another group with that number.
+    """
+    return command("groupmod", "--prefix", "//", "--non-unique", "--gid", str(gid), ADMIN_GROUP, root=True)
