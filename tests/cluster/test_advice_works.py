@@ -105,3 +105,30 @@ async def test_each_recommended_command_works(tmp_path, state, way_out):
             done = await own.ctl(*fill(way_out).split(), "--yes")
             assert done.returncode == 0, done
         await eventually(lambda: own.ctl("repos", "add", "alma"), lambda done: done.returncode == 0, seconds=LONG)
+
+
+async def test_the_advice_for_a_head_with_objects_keeps_them_and_those_of_the_cluster(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    async with cluster_heads(tmp_path, 2) as (first, joining):
+        await first.form()
+        for head, name in ((first, "shared"), (joining, "own")):
+            (tmp_path / name).write_text(name)
+            assert (await head.ctl("images", "add", name, f"./{name}")).returncode == 0
+        (own_file,) = joining.store.glob("own.*")
+        _, token, _, _, *words = shlex.split((await first.ctl("token", "--join")).stdout.splitlines()[-1])
+        (tmp_path / "token").write_text(token)
+        join = ["token" if word == "-" else word for word in words]
+        save, preview, load = map(str.split, re.findall("`cw-headctl (.*?)`", (await joining.ctl(*join)).stderr))
+
+        for line in (save, [*join, "--force"]):
+            done = await joining.ctl(*line)
+            assert done.returncode == 0, done
+        await first.wait_for_voters(first, joining)
+        joining.set("files", min_age=0.01)  # A timer cleans up before the load.
+        await eventually(lambda: joining.ctl("files", "rm", "--force", "--yes"), lambda _: not own_file.exists())
+        assert "1 to add, 0 to change, 0 the same, 1 only here and kept" in (await joining.ctl(*preview)).stdout
+        assert (await joining.ctl(*load, "--yes")).returncode == 0
+
+        for head in (first, joining):
+            await wait_for(lambda head=head: len(list(head.store.glob("[!.]*.content.*"))) == 2, seconds=LONG)
+            assert {path.read_text() for path in head.store.glob("[!.]*.content.*")} == {"own", "shared"}

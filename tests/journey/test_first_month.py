@@ -177,8 +177,13 @@ class Month:
         she.expects(REMOVED_ETCD_PANICS, because="its etcd panics as it ends")
         she.types("cw-headctl leave", three)
         self.settle(one, two)
+        she.runs("cw-headctl repos add own", three)
+        she.types("database save")
         self.join(three, she.types("token --join"), "--force")
         self.settle(one, two, three)
+        assert "1 to add, 0 to change" in she.types("database load --dry-run")
+        assert "Loaded 1 record" in she.types("database load own-objects.json")
+        she.runs("cw-headctl repos rm own", one)
 
         she.types("--for 4h")
         she.types("systemctl reboot")

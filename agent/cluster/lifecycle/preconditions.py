@@ -77,11 +77,7 @@ class MembershipChecks(Struct, frozen=True):
         if count and not has_same_history and not force:
             if evidence is Evidence.NEVER_JOINED:
                 raise Conflict(explain_restored(info.uid, count), code="has-objects")
-            raise Conflict(
-                f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
-                "cluster would replace them. To allow that, add --force. A backup is written first",
-                code="has-objects",
-            )
+            raise Conflict(_explain_own_objects(count), code="has-objects")
 
     def _check_not_reinstalled(self, info: ClusterInfo, cluster: JoinResponse, objects: int, *, force: bool) -> None:
         has_quorum = self.store.has_quorum
@@ -157,3 +153,17 @@ class MembershipChecks(Struct, frozen=True):
     async def count_objects(self) -> int:
         """Return the number of images, boot configurations and repositories."""
         return sum([len(await self.store.list_records(kind)) for kind in OBJECT_KINDS])
+
+
+def _explain_own_objects(count: int) -> Message:
+    """The backup of a join cannot bring them back: its restore would replace the objects of the cluster."""
+    file = "own-objects.json"
+    return Message(
+        "cannot join: this head has {} images, boot configurations or repositories, and those of the cluster would "
+        "replace them. To allow that, add --force. A backup is written first. To keep both, run `{}` before the join. "
+        "After it, see what `{}` would add and change in the cluster. If that is right, run `{}`",
+        count,
+        ctl("database", "save", file, root=True),
+        ctl("database", "load", "--dry-run", file, root=True),
+        ctl("database", "load", file, root=True),
+    )
