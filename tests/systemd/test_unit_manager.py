@@ -225,7 +225,8 @@ class TestOnlyHere:
 
     async def test_a_stop_does_not_wait_after_the_bus_ends(self, running: RunningManager, world: FakeWorld) -> None:
         assert await answers_at_once(world.manager())
-        await world.systemd.disconnect()
+        await world.systemd.begin_reexec()  # Then no call is pending whose error would hide the end of the bus.
+        await running.recorder.until(lambda: any("is not on" in str(event) for event in running.recorder.events))
         world.bus.stop()
         mark = running.recorder.mark()
         world.bus.start()
