@@ -43,9 +43,10 @@ def name_checks(members: Callable[[], ClusterMembers], list_up: Callable[[], Col
     async def examine() -> DoctorCheckResult:
         try:
             known = members()
-            up = [known.heads[uid] for uid in list_up()]
+            up_uids = list_up()
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
+        up = [head for uid, head in known.heads.items() if uid in up_uids]
         deadline = asyncio.get_running_loop().time() + PEER_TIMEOUT
         addresses = known.addresses_by_host
         others = [head for uid, head in known.heads.items() if uid != known.self_uid]

@@ -110,7 +110,9 @@ class EtcdMaintenance:
             if any(one.lags for one in found.values()):
                 raise Conflict("an etcd member lags behind: the loss of another one may cost the quorum")
             if any(one.is_unheard for uid, one in found.items() if uid != member.id):
-                raise Conflict("an etcd member does not reach the leader: the loss of another one may cost the quorum")
+                raise Conflict(
+                    "an etcd member does not reach the leader in time: the loss of another one may cost the quorum"
+                )
         await self._client.call_member(url, "maintenance/defragment", {}, EtcdResponse, seconds=CLEAN_TIMEOUT)
         before = found[member.id].status.size if member.id in found else 0
         return max(0, before - (await self._client.status(url)).size)
