@@ -14,30 +14,29 @@ from agent.base.host.accounts import GROUP_NAMES
 from agent.base.text.advice import Command, command
 from agent.config.system_files import AGENT_USER
 from agent.files.references.match.menus import MENU_REGEX
+from agent.files.references.roots.boot_commands import BOOT_TEXT
 
 _SETFACL = ("setfacl", "-m", f"u:{AGENT_USER}:rX")
 _FIND = ("env", "LC_ALL=C", "find")
 """In a UTF-8 locale, no regular expression matches a name in another encoding."""
-_IS_MENU = ("-regextype", "egrep", "-iregex", MENU_REGEX)
-_COMMAND_START = r"(?s:.*)(^|; *then |; *else )[\t \xef\xbb\xbf]*"
-"""Skips to the start of any line or branch, and over a byte order mark."""
-_BOOTS = (
-    r"#![ig]pxe|menuentry\s|(default|ui)\h.*(=|\.c32)|set\h+\w+=.*[./]\w"
-    r"|loopback\h+(-\S+\h+)?\S+\h+[\x22\x27]?[(/$]"
-    r"|(append|kernel|com32|(linux|initrd)(16|efi)?|multiboot2?|chain(loader)?|sanboot|img[a-z]+|config(file)?"
-    r"|(menu\h+)?include)"
-    r"\h+(?![\h=:])([^\s;]+\h*\r?$|(?!\S+;\r?$).*([/=$]|\.\w))"
-)
-"""A command with one argument or with a path. That leaves out most prose, `kernel = x`, and `include x;`."""
-_SOURCES = r"source\h+\S*[./$]"
-_SETS_ENVIRONMENT = r"(?s:.*)^(export )?(?-i:[A-Z_]+)="
-_BOOT_TEXT = rf"(?im)\A(?!#! ?/)({_COMMAND_START}({_BOOTS})|(?!{_SETS_ENVIRONMENT}){_COMMAND_START}{_SOURCES})"
-"""After `chain`, `source` or `CONFIG`, a menu can have any name, so only its content tells. For `grep -Pz`.
-
-A script is no menu. Neither is a shell's file of variables, which may have `source` too.
-"""
 _TFTP_GROUPS = ("tftp", "dnsmasq")
 """Any other group may open far more than a TFTP root."""
+
+# The parts of find's expressions. Two in a row mean "and".
+_HAS_MENU_NAME = ("-regextype", "egrep", "-iregex", MENU_REGEX)
+_HAS_BOOT_COMMAND = ("-size", "-1025k", "-exec", "grep", "-Pzq", BOOT_TEXT, "{}", ";")
+"""find rounds the size up, so this is at most 1 MiB."""
+_IS_TEXT = ("-exec", "grep", "-Iq", ".", "{}", ";")
+_IS_FILE = ("-type", "f")
+_IS_LINK = ("-type", "l")
+_IS_HIDDEN = ("-name", ".*")
+_IS_ETC = ("-name", "etc")
+"""The `*.conf` in the overlay of a node are no menus, and must keep their modes."""
+_IS_CHROOT = ("-type", "d", "-exec", "test", "-e", "{}/usr", "-a", "-e", "{}/etc", "-a", "-e", "{}/bin", ";")
+_IS_MOUNT_POINT = ("-type", "d", "-exec", "mountpoint", "-q", "{}", ";")
+_OPEN = ("-exec", *_SETFACL, "{}", "+")
+_OPEN_PARENTS = f'for p; do while p=${{p%/*}}; [ ${{#p}} -gt $0 ]; do {" ".join(_SETFACL)} "$p"; done; done'
+"""A script. `$0` is the length of the top directory's path, because find would replace a `{}` in its name."""
 
 
 def grant_paths(paths: Sequence[Path]) -> Command:
@@ -47,27 +46,27 @@ def grant_paths(paths: Sequence[Path]) -> Command:
 
 def grant_files_in(directory: Path, *, only_menus: bool) -> Command:
     """Open the files directly in a directory."""
-    tests = _IS_MENU if only_menus else ()
-    return command(*_FIND, directory, "-maxdepth", "1", "-type", "f", *tests, "-exec", *_SETFACL, "{}", "+", root=True)
+    tests = _HAS_MENU_NAME if only_menus else ()
+    return command(*_FIND, directory, "-maxdepth", "1", *_IS_FILE, *tests, *_OPEN, root=True)
 
 
 def grant_menus_below(directory: Path) -> Command:
     """Open the menus at any depth, and the directories that lead to a menu, a link or a mount point.
 
-    A menu has the name of one, or is a text of up to 1 MiB with a command of a boot loader.
-    The agent cannot name them, because it cannot look inside. find follows no link. It enters no mount, no chroot,
-    nothing hidden, and no `etc`: the `*.conf` in the overlay of a node are no menus, and must keep their modes.
+    The agent cannot name the menus, because it cannot look inside. find follows no link.
     """
-    is_chroot = ("-type", "d", "-exec", "test", "-e", "{}/usr", "-a", "-e", "{}/etc", "-a", "-e", "{}/bin", ";")
-    skip = ("(", "-name", ".*", "-o", "-name", "etc", "-o", *is_chroot, ")", "-prune")
-    is_mount = ("-type", "d", "-exec", "mountpoint", "-q", "{}", ";", "-prune")
-    open_if_text = ("(", "-exec", "grep", "-Iq", ".", "{}", ";", "-exec", *_SETFACL, "{}", "+", "-o", "-true", ")")
-    is_menu = ("(", *_IS_MENU, "-o", "-size", "-1025k", "-exec", "grep", "-Pzq", _BOOT_TEXT, "{}", ";", ")")
-    is_goal = ("(", *is_mount, "-o", "-type", "l", "-o", "-type", "f", *is_menu, *open_if_text, ")")
-    # The length ends the loop, because find would replace a `{}` in the name of the directory.
-    script = f'for p; do while p=${{p%/*}}; [ ${{#p}} -gt $0 ]; do {" ".join(_SETFACL)} "$p"; done; done'
-    open_parents = ("-exec", "sh", "-c", script, str(len(os.fsencode(directory))), "{}", "+")
+    skip = (*_any_of(_IS_HIDDEN, _IS_ETC, _IS_CHROOT), "-prune")
+    stop_at_mount = (*_IS_MOUNT_POINT, "-prune")
+    is_menu = (*_IS_FILE, *_any_of(_HAS_MENU_NAME, _HAS_BOOT_COMMAND))
+    open_if_text = _any_of((*_IS_TEXT, *_OPEN), ("-true",))
+    is_goal = _any_of(stop_at_mount, _IS_LINK, (*is_menu, *open_if_text))
+    open_parents = ("-exec", "sh", "-c", _OPEN_PARENTS, str(len(os.fsencode(directory))), "{}", "+")
     return command(*_FIND, directory, "-mindepth", "1", *skip, "-o", *is_goal, *open_parents, root=True)
+
+
+def _any_of(first: Sequence[str], *others: Sequence[str]) -> tuple[str, ...]:
+    """Return an expression of find that ends with the first of these that is true."""
+    return ("(", *first, *(word for other in others for word in ("-o", *other)), ")")
 
 
 def find_tftp_group(path: Path) -> str | None:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from agent.config.system_files import AGENT_USER
 from agent.files.references.match.menus import MENU_REGEX, is_menu
+from agent.files.references.roots.boot_commands import BOOT_LOADERS, BOOT_TEXT
 from agent.files.references.roots.menu_grants import grant_menus_below
 from tests.support.machine.disk_faults import covered
 from tests.support.machine.store_files import put
@@ -69,6 +70,15 @@ def test_keys_chroots_binaries_and_the_targets_of_links_stay_closed(tmp_path):
 def test_a_text_of_any_name_is_opened_only_if_it_has_the_command_of_a_boot_loader(tmp_path):
     texts = {put(tmp_path, f"tftp/{n}", text): text for n, text in enumerate((*BOOT_TEXTS, *OTHER_TEXTS))}
     assert {texts[path][:99] for path in grant(tmp_path / "tftp")} == {text[:99] for text in BOOT_TEXTS}
+
+
+@pytest.mark.parametrize("loader", BOOT_LOADERS, ids=["PXELINUX", "iPXE", "GRUB"])
+def test_the_examples_of_each_boot_loader_hold(loader):
+    def matches(text):
+        grep = ["env", "LC_ALL=C", "grep", "-Pzq", BOOT_TEXT]
+        return subprocess.run(grep, input=f"{text}\n", text=True, check=False).returncode == 0
+
+    assert tuple(filter(matches, loader.menus + loader.others)) == loader.menus
 
 
 @pytest.mark.root
