@@ -58,7 +58,7 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Local
     assert (status, envelope["self"]) == (200, second.uid)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("path", ["/test/local", "/test/root", "/database/backups"])
 @pytest.mark.uid0
 async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str) -> None:
@@ -127,14 +127,21 @@ async def test_the_response_is_returned_unchanged(heads: list[LocalHead], tmp_pa
 
 
 @pytest.mark.release
-async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tmp_path: Path) -> None:
+@pytest.mark.parametrize("value", ["a\x1bb", "größe"])
+async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tmp_path: Path, value: str) -> None:
     first, second = heads
     ca = authority()
-    answer = http_answer(b'{"success":true,"data":1}', "200 OK", "Location: a\x1bb", 'ETag: "7"')
+    answer = http_answer(b'{"success":true,"data":1}', "200 OK", f"Location: {value}", 'ETag: "7"')
     async with fake_server(certificate(ca, second.uid), tmp_path, answer) as there:
         await first.know(second, url=there.url, ca_pem=ca.pem, key_sha256=None)
-        status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": second.uid})
-    assert (status, envelope["data"]) == (200, 1)
+        connector = aiohttp.UnixConnector(str(first.unix))
+        async with (
+            aiohttp.ClientSession("http://head", connector=connector) as client,
+            client.get("/test/known-head", headers={"X-Head": second.uid}) as response,
+        ):
+            assert (response.status, (await response.json())["data"]) == (200, 1)
+            assert response.headers["ETag"] == '"7"'
+            assert "Location" not in response.headers
 
 
 @pytest.mark.release

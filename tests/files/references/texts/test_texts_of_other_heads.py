@@ -31,7 +31,6 @@ async def heads(tmp_path: Path) -> AsyncIterator[tuple[ImageSite, ImageSite]]:
         yield one, two
 
 
-@pytest.mark.release
 async def test_a_removal_asks_afresh_and_follows_a_chain_across_heads(heads) -> None:
     one, two = heads
     assert await one.unused() == {"old.img"}
