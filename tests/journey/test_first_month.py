@@ -370,6 +370,9 @@ class Month:
         assert "compute-2" not in names(one, "images")
         she.runs(re.search(r"cw-headctl images restore \S+", pruned)[0], one)
         assert "compute-2" in names(one, "images")
+        she.types("--frozen", own={"rescue": "compute-2"})
+        assert "compute-2" not in she.runs("cw-headctl images prune --older-than 0 --dry-run", one)
+        she.runs("cw-headctl images set compute-2 --no-frozen", one)
         for head in self.all:
             head.write(f"{STORE}/rescue.iso", b"\0rescue")
             wait_for(lambda head=head: "rescue.iso" in unused(head), "the file to be unused", SECONDS, 1)
