@@ -38,7 +38,7 @@ def test_a_restart_is_not_suggested_if_it_cannot_help() -> None:
 def test_a_check_that_has_never_passed_may_be_wrong() -> None:
     found = find("a", Health(name="a", target="ntp://localhost", error="no answer within 10 s"))
     assert "`cw-headctl services restart a`" in found.todo
-    assert "The check has not passed since the service started, so it may be wrong" in found.todo
+    assert "The agent has not seen this check pass, so it may be wrong" in found.todo
     assert "correct [check a]" in found.todo
 
 

@@ -18,7 +18,7 @@ from agent.base.host.names import AGENT_UNIT
 from agent.base.text.advice import CTL, Chained, Command
 
 _SUDO = "sudo"
-_NEED_ACCESS = (CTL, "journalctl", "namei", "openssl", "tar", "unzip", _SUDO)
+_NEED_ACCESS = (CTL, "journalctl", "systemctl", "systemd-analyze", "namei", "openssl", "tar", "unzip", _SUDO)
 """They need no root, but a group or a file that the reader may have had only through sudo."""
 _ECHO = "echo"
 """It passes a secret on. sudo would write that to its log."""

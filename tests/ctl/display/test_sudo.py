@@ -24,6 +24,7 @@ LINES = [
     (command("top", "-b").then(command("head"), "|"), "top -b | head"),
     (systemctl("restart", "chronyd"), "sudo systemctl restart chronyd"),
     (command("journalctl", "-k"), "sudo journalctl -k"),
+    (command("systemctl", "status", "dbus"), "sudo systemctl status dbus"),
     (CHGRP.then(command("chmod", "g+ws", "a")), "sudo chgrp agent '/srv/my images' && sudo chmod g+ws a"),
     (command("cd", "/var", root=True).then(command("mv", "a", "b")), "sudo sh -c 'cd /var && mv a b'"),
     (command("gzip", "-dc", "a.gz").then(command("a"), ">"), "sudo sh -c 'gzip -dc a.gz > a'"),

@@ -123,6 +123,18 @@ def test_setup_exits_with_3_if_it_cannot_activate_a_change(head, obstacle, key, 
     head.run("cw-headctl", "setup")
 
 
+def test_setup_succeeds_if_systemd_repeats_a_failed_start(head):
+    head.stop_agent()
+    drop_in = head.write(DROP_IN, "[Service]\nExecStartPre=+/bin/sh -c '! mkdir /run/first-try'\n")
+
+    done = head.run("cw-headctl", "setup", check=False, timeout=180)
+    drop_in.unlink()
+    head.systemctl("daemon-reload")
+
+    assert "`systemctl restart " in done.stderr
+    assert done.returncode == 0, done
+
+
 def test_doctor_names_the_step_at_which_etcd_fails(head):
     head.run("cw-headctl", "token", "--join", timeout=180)
     file = head.write(f"/etc/systemd/system/{ETCD_UNIT}.d/site.conf", "[Service]\nReadWritePaths=/srv/gone\n")

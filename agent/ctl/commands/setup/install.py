@@ -21,7 +21,7 @@ from agent.ctl.commands.setup import views
 from agent.ctl.commands.setup.config_draft import ConfigDraft, draft_config
 from agent.ctl.commands.setup.results import Setup
 from agent.ctl.commands.shared.options import Arguments
-from agent.ctl.display.errors import CliError, after_changes, degraded_if
+from agent.ctl.display.errors import CliError, ExitStatus, after_changes
 from agent.ctl.display.output import eprint
 from agent.ctl.display.result import Result
 from agent.ctl.host import pip_checks, pip_files, pip_setup
@@ -53,13 +53,13 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
         remember_site_values(draft.path, config, draft.auto, done)
         setup = Setup(done, config, draft.kept, is_existing_site=is_existing_site)
         return Result(setup, views.prepared, json=_to_json(setup), changed=bool(done))
-    is_activated = _start_agent(arguments.agent, config, written, done)
+    may_be_stale = _start_agent(arguments.agent, config, written, done)
     doctor = run_doctor(arguments)
     if doctor.value.has_answered:
         remember_site_values(draft.path, config, draft.auto, done)
     setup = Setup(done, config, draft.kept, doctor.value.findings, is_existing_site=is_existing_site)
-    # The setup succeeded if the configuration was activated and the agent answers, even if the head has other problems.
-    status = degraded_if(not is_activated) if doctor.value.has_answered else doctor.exit_status
+    # The setup succeeded if the agent answers with this configuration, even if the head has other problems.
+    status = ExitStatus.OK if doctor.value.has_answered and not may_be_stale else doctor.exit_status
     return Result(setup, views.started, json=_to_json(setup), exit_status=status, changed=bool(done))
 
 
@@ -91,22 +91,26 @@ def _enable_agent(done: list[str]) -> None:
 
 
 def _start_agent(agent: AgentEndpoint, config: Config, written: WrittenFiles, done: list[str]) -> bool:
-    """Start the agent. If it runs, reload or restart only what the configuration needs. Returns whether that worked."""
-    if is_active(system_files.SERVICE_UNIT):
+    """Start the agent. If it runs, reload or restart only what the configuration needs.
+
+    Returns whether an agent that answers may still have the former configuration.
+    """
+    was_running = is_active(system_files.SERVICE_UNIT)
+    if was_running:
         pending = find_pending(agent, config, written.units, has_new_code=written.has_new_code)
         commands = [fix for finding in pending if (fix := find_fix(finding))]
     else:
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
         commands = [system_files.restart_command(_UNITS)]
-    has_succeeded = True
+    has_failed = False
     for command in commands:
         if system_files.ETCD_UNIT in command.words:
             wait_for_other_voters(agent, _VOTERS_TIMEOUT)
         if _run_command(*command.words):
             done.append(f"Ran {command}")
         else:
-            has_succeeded = False
-    return has_succeeded
+            has_failed = True
+    return was_running and has_failed
 
 
 def _run_command(*command: str) -> bool:
