@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import os
 import shlex
-import shutil
-import sysconfig
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -62,8 +61,9 @@ def _complete_own_program(words: tuple[str, ...], *, is_for_this_head: bool) -> 
         return words
     socket = os.environ.get(_SOCKET_VARIABLE) if program == CTL and is_for_this_head else None
     if IS_PIP or PACKAGE.is_relative_to("/usr/local"):
-        directories = ("/usr/local/bin", "/usr/local/sbin", sysconfig.get_path("scripts"))  # The last, before `setup`.
-        program = shutil.which(program, path=os.pathsep.join(directories)) or program
+        directories = ("/usr/local/bin", "/usr/local/sbin", f"{sys.prefix}/bin")  # Only the last has it before `setup`.
+        paths = [f"{directory}/{program}" for directory in directories]
+        program = next(filter(os.path.exists, paths), program)
     if socket:
         return ("env", f"{_SOCKET_VARIABLE}={socket}", program, *arguments)
     return (program, *arguments)
