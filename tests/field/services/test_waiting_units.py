@@ -14,6 +14,8 @@ pytestmark = pytest.mark.release
 
 ONE_SHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
 BEFORE_NETWORK = "Before=network-online.target"
+DOWN = "enabled and down"
+"""`systemctl` can return before the agent has the last signal of the job. Until then, the finding is `start-queued`."""
 WAIT_ONLINE = "systemd-networkd-wait-online"
 OF_SYSTEMD = [WAIT_ONLINE, f"{WAIT_ONLINE}@eth0", "systemd-time-wait-sync"]
 OUTAGES = {
@@ -58,7 +60,8 @@ def test_a_stop_is_no_fault_but_a_failure_is(units: UnitFiles) -> None:
 
     units.head.write("/run/offline", "")
     units.head.systemctl("start", WAIT_ONLINE, check=False)
-    assert units.wait_finding(WAIT_ONLINE)["level"] == "failed"
+    outage = units.wait_finding(WAIT_ONLINE, DOWN, "exit-code")
+    assert (outage["cause"], outage["level"]) == ("service-down", "failed")
 
 
 def test_a_one_shot_that_does_more_than_wait_is_reported_after_a_stop(units: UnitFiles) -> None:
@@ -66,4 +69,4 @@ def test_a_one_shot_that_does_more_than_wait_is_reported_after_a_stop(units: Uni
         units.wait_seen_up(name)
     units.head.systemctl("stop", *OUTAGES)
     for name in OUTAGES:
-        assert units.wait_finding(name)["cause"] == "service-down"
+        assert units.wait_finding(name, DOWN)["cause"] == "service-down"
