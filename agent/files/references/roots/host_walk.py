@@ -57,7 +57,9 @@ async def walk_places(
             shared.candidates.clear()
         else:  # Last, so that only the targets of the links are read, and take no room from the site's menus.
             for link in list(shared.links_to_media):
-                await attempt(mounts.enter_medium, link)
+                walk = site if site.is_link_for_menus(link) else mounts
+                await attempt(walk.enter_medium, link)
+            await site.finish(attempt)
         await mounts.finish(attempt)
 
     # Only now all links are known, which give their names to their targets.
@@ -117,6 +119,18 @@ class _Walk:
                 self._add_target(path, real, is_for_menus=True)
         if not is_default and path not in listing.places:
             listing.unread.setdefault(path, Unread.MISSING)
+
+    def enter_medium(self, link: str) -> None:
+        """Follow one of the links to media."""
+        target = self._shared.links_to_media.pop(link)
+        if not self._locator.is_safe_to_follow(target):
+            self._listing.linked_media.add(self._locator.find_medium(target))
+            self._locator.follow_links_at(target)
+        self._add_link_to(link, self._locator.resolve(target))
+
+    def is_link_for_menus(self, link: str) -> bool:
+        """Return whether its name says that a link leads to a menu, or to a directory for menus."""
+        return self._is_for_menus(link) or is_menu(link)
 
     async def finish(self, attempt: Attempt) -> None:
         """Visit the pending paths, and all below them."""
@@ -240,7 +254,7 @@ class _Walk:
 
     def _follow_link(self, link: str, target: str) -> None:
         if self._locator.is_safe_to_follow(target):
-            self._add_target(link, target, is_for_menus=self._is_for_menus(link) or is_menu(link))
+            self._add_target(link, target, is_for_menus=self.is_link_for_menus(link))
         elif self._locator.find_medium(target):
             self._shared.links_to_media[link] = target
         else:
@@ -275,14 +289,6 @@ class _MountWalk(_Walk):
 
     A cleanup is not stopped by their size, by a `*.conf` there, or by a further mount that hangs.
     """
-
-    def enter_medium(self, link: str) -> None:
-        """Follow one of the links to media."""
-        target = self._shared.links_to_media.pop(link)
-        if not self._locator.is_safe_to_follow(target):
-            self._listing.linked_media.add(self._locator.find_medium(target))
-            self._locator.follow_links_at(target)
-        self._add_link_to(link, self._locator.resolve(target))
 
     @override
     def _visit(self, path: str) -> None:

@@ -146,17 +146,66 @@ async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, scr
     await assert_goes_on(head)
 
 
+def put_manual(directory):
+    """Write texts of twice the size of their quota, and return their paths."""
+    names = [f"manual/{number}.html" for number in range(2 * MAX_SMALL_TREES_SIZE // 2**19)]
+    for name in names:
+        put(directory, name, "a" + " " * 2**19)
+    return names
+
+
+_HOST_MENU = """host_menu() { text "$1" "$LIVE"; yes '' | head -c 600K >> "$1"; }
+"""
+"""Its name is not that of a menu, and it is larger than the room that a manual leaves."""
+
+
 @pytest.mark.release
 @pytest.mark.room
 @pytest.mark.programs("mksquashfs")
-async def test_the_texts_of_a_linked_medium_crowd_out_none_of_the_site(head, mount):  # noqa: F811
-    for number in range(2 * MAX_SMALL_TREES_SIZE // 2**19):
-        put(head.directory, f"dvd/manual/{number}.html", "a" + " " * 2**19)
-    mount("""medium el9; own site; ln -s $STORE/{el9,site} $TOP/srv/tftp
-        text site/main.cfg; text site/hosts/n1 "$LIVE"; yes '' | head -c 600K >> site/hosts/n1""")
+@pytest.mark.parametrize(
+    "script",
+    [
+        "medium el9; own site; ln -s $STORE/{el9,site} $TOP/srv/tftp; text site/main.cfg; host_menu site/hosts/n1",
+        "host_menu $TOP/dvd/net/n1; medium el9; cd $TOP/srv/tftp; ln -s $STORE/el9; ln -s el9/net uefi",
+        "host_menu $TOP/dvd/net/n1; medium $TOP/mnt; ln -s $TOP/mnt $TOP/srv/tftp; ln -s mnt/net $TOP/srv/tftp/uefi",
+    ],
+)
+async def test_the_texts_of_a_linked_medium_crowd_out_none_of_the_site(head, mount, script):  # noqa: F811
+    put_manual(head.directory / "dvd")
+    mount(_HOST_MENU + script)
     listing = await head.answer("GET", "/head/files/unused")
     assert [file["filename"] for file in listing["data"]] == ["old.img"]
     assert "unread" not in listing["meta"]
+
+
+@pytest.mark.release
+@pytest.mark.room
+@pytest.mark.programs("mksquashfs")
+async def test_what_a_linked_medium_names_crowds_out_nothing_that_the_site_names(head, mount):  # noqa: F811
+    put(head.directory, "dvd/md5sum.txt", "\n".join(put_manual(head.store)))
+    script = """medium el9; ln -s $STORE/el9 $TOP/srv/tftp
+        text $TOP/srv/tftp/hosts/n1 'chain http://head/profiles/gpu'; host_menu profiles/gpu"""
+    mount(_HOST_MENU + script)
+    assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.release
+@pytest.mark.room
+@pytest.mark.programs("mksquashfs")
+async def test_a_text_without_room_is_named_if_a_link_for_menus_leads_to_it(head, mount):  # noqa: F811
+    put_manual(head.directory / "srv/tftp")
+    mount(_HOST_MENU + "host_menu $TOP/dvd/net/n1; medium el9; ln -s $STORE/el9/net $TOP/srv/tftp/grub")
+    listing = await head.answer("GET", "/head/files/unused")
+    assert str(head.store / "el9/net/n1") in [text["filename"] for text in listing["meta"]["unread"]]
+
+
+@pytest.mark.release
+@pytest.mark.programs("mksquashfs")
+async def test_a_large_mount_leaves_room_for_the_menus_of_a_linked_medium(head, mount):  # noqa: F811
+    script = f"""medium el9; own ds; ln -s $STORE/{{el9/EFI,ds}} $TOP/srv/tftp
+        cd ds; seq {MAX_ENTRIES + 1} | xargs touch"""
+    mount("binary $TOP/dvd/EFI/BOOT/BOOTX64.EFI; " + _DVD + script)
+    assert await head.unused() == {"old.img"}
 
 
 @pytest.mark.release
