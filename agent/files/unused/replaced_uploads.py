@@ -7,10 +7,10 @@ upload tells its object only roughly, and its age decides: a database that knows
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import datetime
 from typing import NamedTuple
 
 from agent.files.file_entries import FileStat
+from agent.files.objects.filename_fields import parse_mtime
 from agent.files.objects.links import StoredObject
 from agent.files.upload_names import is_upload_name, name_prefix, prefix_in_name
 
@@ -33,7 +33,7 @@ def list_current_uploads(objects: Iterable[StoredObject]) -> list[CurrentUpload]
             filename = file.get("filename") if isinstance(file, dict) else None
             if isinstance(filename, str) and is_upload_name(filename):
                 prefixes = frozenset((name_prefix(stored_object.name or "", field), prefix_in_name(filename)))
-                uploads.append(CurrentUpload(filename, prefixes, _parse_mtime(file.get("mtime"))))
+                uploads.append(CurrentUpload(filename, prefixes, _parse_nanoseconds(file.get("mtime"))))
     return uploads
 
 
@@ -54,10 +54,6 @@ def select_replaced(
     return {file.filename for file in unused if file.mtime < newest.get(prefix_in_name(file.filename), file.mtime)}
 
 
-def _parse_mtime(text: object) -> int | None:
-    """A client may have written any text there."""
-    try:
-        moment = datetime.fromisoformat(str(text))
-    except ValueError:
-        return None
-    return int(moment.timestamp() * 10**9) if moment.tzinfo else None
+def _parse_nanoseconds(mtime: object) -> int | None:
+    moment = parse_mtime(mtime)
+    return int(moment.timestamp() * 10**9) if moment else None

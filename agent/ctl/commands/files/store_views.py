@@ -81,6 +81,7 @@ def _count_missing(meta: MissingMeta) -> Iterator[Line]:
             f"Missing here: {here} of {format_count(referenced, 'file')} that objects refer to. "
             f"Missing on every head: {everywhere}. Nodes that boot from this head need them."
         )
+        yield Message("If one was renamed or moved within the store, look for it in: {}", ctl("files", "unused"))
     if unknown:
         yield Message("A head that did not answer may have {} of them. See: {}", unknown, ctl("status"))
     if available := here - everywhere - unknown:
