@@ -1,9 +1,9 @@
-"""The doctor's check that the files which nodes boot are of the right kind."""
+"""The doctor's check that the files which nodes boot are of the right kind, and not truncated."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from agent.base.disks.disks import Disks
@@ -12,10 +12,11 @@ from agent.base.text.advice import Message, ctl
 from agent.base.text.formatting import join_some
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import warning
-from agent.files.file_kinds import OTHER_KIND
+from agent.files.file_entries import FileStat
+from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.roots.fields import select_booted
 from agent.files.references.service import References
-from agent.images.validation.file_roles import detect_kind_of, iter_roles, read_start
+from agent.images.validation.file_roles import FileHeader, iter_roles, read_start
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import RecordStore
 
@@ -33,7 +34,7 @@ class FileRoleCheck:
         self._store = store
         self._references = references
         self._root = root
-        self._kinds: dict[_FileVersion, str] = {}
+        self._headers: dict[_FileVersion, FileHeader] = {}
         """A cache, so that each header is read only once."""
 
     async def examine(self) -> DoctorCheckResult:
@@ -46,32 +47,48 @@ class FileRoleCheck:
             files = await self._references.stat_targets(filenames) if filenames else {}
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)
-        versions = {filename: (file.inode, file.size, file.ctime) for filename, file in files.items()}
-        kinds = await self._detect_kinds(versions)
+        headers = await self._read_headers(files)
+        truncations = await self._find_truncations(files, headers, objects)
         misfits: dict[str, str] = {}
         for role in roles:
-            if misfit := role.describe_misfit(kinds.get(role.filename, OTHER_KIND)):
+            header = headers.get(role.filename)
+            if header and (misfit := role.describe_misfit(header.kind) or truncations.get(role.filename)):
                 misfits[f"{role.record.uid}/{role.field}/{role.filename}"] = misfit
-        is_complete = all(role.filename in kinds for role in roles)
+        is_complete = all(role.filename in headers for role in roles)
         if not misfits:
             return DoctorCheckResult([], is_complete=is_complete)
         todo = Message(
             "set the right files, or undo the last change. See: {}", ctl("bootconfigs", "rollback", "--help")
         )
-        detail = f"nodes may not boot: {join_some(sorted(misfits.values()))}"
+        detail = f"nodes may not boot: {join_some(sorted(set(misfits.values())))}"
         finding = warning(CHECK, "files", detail, todo, cause="file-of-wrong-kind", items=misfits)
         return DoctorCheckResult([finding], is_complete=is_complete)
 
-    async def _detect_kinds(self, versions: Mapping[str, _FileVersion]) -> dict[str, str]:
-        """Return the kind of each file that can be read, by its name."""
+    async def _read_headers(self, files: Mapping[str, FileStat]) -> dict[str, FileHeader]:
+        """Return the header of each file that can be read, by its name."""
+        versions = {filename: (file.inode, file.size, file.ctime) for filename, file in files.items()}
         # Forget all other files, so that the cache does not grow.
-        self._kinds = {version: self._kinds[version] for version in versions.values() if version in self._kinds}
+        self._headers = {version: self._headers[version] for version in versions.values() if version in self._headers}
         for filename, version in versions.items():
-            if version in self._kinds:
+            if version in self._headers:
                 continue
             try:
                 start, _ = await read_start(self._disks, self._root, filename)
             except (NotFound, Unavailable):
                 continue
-            self._kinds[version] = detect_kind_of(start)
-        return {filename: self._kinds[version] for filename, version in versions.items() if version in self._kinds}
+            self._headers[version] = FileHeader.parse(start)
+        return {name: self._headers[version] for name, version in versions.items() if version in self._headers}
+
+    async def _find_truncations(
+        self, files: Mapping[str, FileStat], headers: Mapping[str, FileHeader], objects: Sequence[Record]
+    ) -> dict[str, str]:
+        """Describe the truncated files. One that is shorter than any object says is reported as incomplete instead."""
+        truncations = {}
+        for filename, header in headers.items():
+            if truncation := header.describe_truncation(filename, files[filename].size):
+                truncations[filename] = truncation
+        uses = await asyncio.to_thread(list, iter_filename_fields(objects, self._root)) if truncations else []
+        for use in uses:
+            if use.filename in truncations and files[use.filename].size < (use.size or 0):
+                del truncations[use.filename]
+        return truncations

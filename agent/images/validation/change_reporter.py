@@ -20,9 +20,8 @@ from agent.images.validation.change_warnings import (
     new_files,
     warn_about_change,
     warn_about_file,
-    warn_about_length,
 )
-from agent.images.validation.file_roles import FileRole, detect_kind_of, iter_roles, read_start
+from agent.images.validation.file_roles import FileHeader, FileRole, iter_roles, read_start
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.web.request.context import RequestContext
@@ -82,10 +81,12 @@ class ChangeReporter:
             start, size = await read_start(self._disks, root, role.filename)
         except (NotFound, Unavailable):
             return []  # Such a file has a warning or a finding of its own.
+        header = FileHeader.parse(start)
         warnings: list[str] = []
-        if misfit := role.describe_misfit(detect_kind_of(start)):
+        if misfit := role.describe_misfit(header.kind):
             warnings.append(f"{misfit}. Nodes may not boot. Check that it is the right file.")
-        warnings += warn_about_length(role.filename, start, size)
+        if truncation := header.describe_truncation(role.filename, size):
+            warnings.append(f"{truncation}. Set the whole file.")
         return warnings
 
     async def _read_related(self, before: Record | None, after: Record | None) -> list[Record]:

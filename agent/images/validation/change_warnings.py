@@ -16,7 +16,6 @@ from urllib.parse import quote
 from agent.base.checksums import parse_checksum
 from agent.base.text.formatting import join_some
 from agent.base.text.forms import normalize_uid
-from agent.files.file_kinds import declared_size
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links, label, targets_of
 from agent.files.upload_names import contradicts_name
@@ -95,14 +94,6 @@ def new_files(before: Record | None, after: Record, root: Path) -> list[FileRefe
 def warn_about_file(file: MissingFile) -> str:
     """Return the warning about one of the `new_files` that is not usable."""
     return f"{file.filename} {file.problem}."
-
-
-def warn_about_length(filename: str, start: bytes, size: int) -> list[str]:
-    """Return a warning if a file that begins with `start` is shorter than its own header says."""
-    declared = declared_size(lambda offset, length: start[offset : offset + length])
-    if declared is None or declared <= size:
-        return []
-    return [f"{filename} is truncated: it has {size} bytes, and its header says {declared}. Set the whole file."]
 
 
 def _warn_about_links(after: Record, changed: dict[str, Any], related: RelatedObjects) -> Iterator[str]:

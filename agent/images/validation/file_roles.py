@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from agent.base.disks.disks import Disks
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, detect_kind
+from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, declared_size, detect_kind
 from agent.files.objects.links import NOUNS, label
 from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Kind, Record
@@ -52,6 +52,24 @@ class FileRole(NamedTuple):
         noun = _NOUNS[self.record.kind]
         content = _DESCRIPTIONS.get(kind, f"a file of the kind {kind}")
         return f"the {self.field} of {noun} {label(self.record)} is {content}: {self.filename}"
+
+
+class FileHeader(NamedTuple):
+    """What the beginning of a file says about it. `size` is in bytes, and 0 if the format does not have it."""
+
+    kind: str
+    size: int
+
+    @classmethod
+    def parse(cls, start: bytes) -> FileHeader:
+        """Return the header of a file that begins with these bytes."""
+        return cls(detect_kind_of(start), declared_size(lambda offset, length: start[offset : offset + length]) or 0)
+
+    def describe_truncation(self, filename: str, size: int) -> str | None:
+        """Return a sentence if a file with this header and so many bytes is truncated."""
+        if size >= self.size:
+            return None
+        return f"{filename} is truncated: it has {size} bytes, and its header says {self.size}"
 
 
 def iter_roles(records: Iterable[Record]) -> Iterator[FileRole]:
