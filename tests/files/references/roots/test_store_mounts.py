@@ -148,7 +148,7 @@ async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, scr
 
 def put_manual(directory):
     """Write texts of twice the size of their quota, and return their paths."""
-    names = [f"manual/{number}.html" for number in range(2 * MAX_SMALL_TREES_SIZE // 2**19)]
+    names = [f"manual/{number}.txt" for number in range(2 * MAX_SMALL_TREES_SIZE // 2**19)]
     for name in names:
         put(directory, name, "a" + " " * 2**19)
     return names
@@ -182,7 +182,7 @@ async def test_the_texts_of_a_linked_medium_crowd_out_none_of_the_site(head, mou
 @pytest.mark.room
 @pytest.mark.programs("mksquashfs")
 async def test_what_a_linked_medium_names_crowds_out_nothing_that_the_site_names(head, mount):  # noqa: F811
-    put(head.directory, "dvd/md5sum.txt", "\n".join(put_manual(head.store)))
+    put(head.directory, "dvd/MANIFEST", "\n".join(put_manual(head.store)))
     script = """medium el9; ln -s $STORE/el9 $TOP/srv/tftp
         text $TOP/srv/tftp/hosts/n1 'chain http://head/profiles/gpu'; host_menu profiles/gpu"""
     mount(_HOST_MENU + script)

@@ -1,0 +1,102 @@
+"""A linked installation medium keeps what a site has written on it, and nothing for its own manual and kernels."""
+
+import pytest
+
+from tests.files.references.roots.test_store_mounts import mount  # noqa: F401
+from tests.files.unused.test_unread_menus import assert_stops, head  # noqa: F401
+
+pytestmark = [pytest.mark.root, pytest.mark.programs("mksquashfs")]
+
+_HELPERS = """DVD=$TOP/dvd; TFTP=$TOP/srv/tftp; mkdir $DVD
+outside() { medium $TOP/docs/mnt; ln -s $TOP/docs/mnt/$1 $TFTP/${2:-dvd}; }
+inside() { medium el9; ln -s $STORE/el9/$1 $TFTP/${2:-dvd}; }
+"""
+"""The last two take the directory of the medium to which the link leads, and the name of the link."""
+_MANUAL = """binary images/el8.img; binary debs/bash.deb; text $DVD/grub.cfg
+for name in doc/a/notes.txt DOCS/notes help/a.html A.HTM; do text $DVD/$name 'Copy it to /images/'; done
+for name in md5sum.txt pool/SHA256SUMS; do text $DVD/$name "$(md5sum debs/bash.deb)"; done
+"""
+_RHEL = """for name in images/pxeboot/{vmlinuz,initrd.img} isolinux/{initrd.img,linux}; do binary $DVD/$name; done
+ln -s ../images/pxeboot/vmlinuz $DVD/isolinux
+text $DVD/EFI/BOOT/grub.cfg 'linuxefi /images/pxeboot/vmlinuz'
+text $DVD/EFI/BOOT/grub.cfg 'initrdefi /images/pxeboot/initrd.img'
+text $DVD/isolinux/isolinux.cfg 'kernel linux'; text $DVD/isolinux/isolinux.cfg "$LIVE initrd=initrd.img"
+text $DVD/EFI/BOOT/site.cfg "$LIVE"
+for name in el8/images/pxeboot/{vmlinuz,initrd.img} compute/initrd.img linux/el7.iso; do binary $name; done
+"""
+RETIRED = {
+    "old.img",
+    "el8/images/pxeboot/vmlinuz",
+    "el8/images/pxeboot/initrd.img",
+    "compute/initrd.img",
+    "linux/el7.iso",
+}
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    "link", ["outside", "inside", "outside . redhat", "outside doc manual", "medium el9; serve; ln -s el9 boot"]
+)
+async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  # noqa: F811
+    mount(_HELPERS + _MANUAL + link)
+    listing = await head.answer("GET", "/head/files/unused")
+    assert {file["filename"] for file in listing["data"]} == {"old.img", "live.img", "images/el8.img", "debs/bash.deb"}
+    assert "unread" not in listing["meta"]
+
+
+@pytest.mark.quick_cases(3)
+@pytest.mark.parametrize(
+    "script",
+    [
+        'text $DVD/hosts/n1 "$LIVE"; outside',
+        'text $DVD/docs/gpu.cfg "$LIVE"; outside',
+        'text $DVD/docs/gpu "$LIVE"; outside; text $TFTP/pxelinux.cfg/default "INCLUDE dvd/docs/gpu"',
+        'text $DVD/docs/net/n1 "$LIVE"; outside docs/net grub',
+        'text $DVD/docs/gpu "$LIVE"; mkdir $TFTP/pxelinux.cfg; outside docs/gpu pxelinux.cfg/0A',
+        'text $DVD/hosts/doc/n1 "$LIVE"; inside',
+        'text $DVD/docker/n1 "$LIVE"; inside',
+        'text $DVD/verify-checksums.sh "$LIVE"; inside',
+        'text $TFTP/doc/n1.html "$LIVE"; outside',
+        'text $DVD/doc/n1.html "$LIVE"; medium $TFTP/site; ln -s site $TFTP/current',
+    ],
+)
+async def test_every_other_text_keeps_its_files(head, mount, script):  # noqa: F811
+    mount(_HELPERS + script)
+    assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("link", ["inside", "outside", "inside EFI/BOOT uefi", "outside EFI/BOOT uefi"])
+async def test_the_names_of_a_mediums_own_files_keep_no_namesakes_elsewhere(head, mount, link):  # noqa: F811
+    mount(_HELPERS + _RHEL + link)
+    assert await head.unused() == RETIRED
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    ("script", "kept"),
+    [
+        ("inside", "images/pxeboot/vmlinuz"),
+        ("inside", "initrd.img"),
+        ("outside EFI/BOOT uefi", "images/pxeboot/vmlinuz"),
+        ("inside; ln -s $STORE $TFTP/images", "pxeboot/vmlinuz"),
+        ("medium www/el9; ln -s $STORE/www/el9 $TFTP", "www/images/pxeboot/vmlinuz"),
+        ("text $DVD/a.ipxe 'initrd http://head/isolinux/initrd.img'; inside", "el9.4/isolinux/initrd.img"),
+        ("text $DVD/a.ipxe 'kernel /gpu/vmlinuz'; inside", "nodes/gpu/vmlinuz"),
+        ("ln -s . $DVD/el7; text $DVD/a.cfg 'repo /el7/'; inside", "el7/Release"),
+        ("medium el9; serve; ln -s el9 boot", "el9.4/images/pxeboot/vmlinuz"),
+    ],
+)
+async def test_a_word_keeps_what_a_server_may_deliver_for_it(head, mount, script, kept):  # noqa: F811
+    mount(f"{_HELPERS}{_RHEL}binary {kept}; {script}")
+    unused = await head.unused()
+    assert "old.img" in unused
+    assert kept not in unused
+
+
+@pytest.mark.release
+async def test_a_namesake_in_the_store_is_read_and_stops_a_cleanup_while_it_is_closed(head, mount):  # noqa: F811
+    mount(_HELPERS + 'text $DVD/ks/n1; text $DVD/grub.cfg "linux k inst.ks=/ks/n1"; text ks/n1 "$LIVE"; inside')
+    assert await head.unused() == {"old.img"}
+    (head.store / "ks/n1").chmod(0)
+    await assert_stops(head, "ks/n1")
