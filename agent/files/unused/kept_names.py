@@ -10,7 +10,11 @@ from agent.files.references.search import ReferenceSearch
 
 MAX_LOADER_SIZE = 8 * 2**20
 """Bytes."""
-LOADER_ENDINGS = (".0", ".c32", ".e32", ".e64", ".pxe", ".kpxe", ".kkpxe", ".efi", ".mod", ".lst", ".pf2", ".mo")
+LOADER_ENDINGS = (
+    *(".0", ".c32", ".e32", ".e64"),
+    *(".pxe", ".kpxe", ".kkpxe", ".kkkpxe"),
+    *(".efi", ".elf", ".mod", ".lst", ".pf2", ".mo"),
+)
 """Those of SYSLINUX, iPXE, shim and GRUB, with their modules, fonts and translations."""
 _LOADER = re.compile(rf"(?:{'|'.join(map(re.escape, LOADER_ENDINGS))})(?:\.signed|\.sig)*\Z", re.IGNORECASE)
 

@@ -18,6 +18,7 @@ UNUSED = "/head/files/unused"
 REMOVE = "/head/files/remove"
 KERNEL = bytes(0x202) + b"HdrS"
 LOADERS = (*(f"a/loader{ending}" for ending in LOADER_ENDINGS), "BOOTX64.EFI", "shim.efi.signed", "grub.efi.signed.sig")
+LOADERS += ("undionly.kkkpxe", "powerpc-ieee1275/core.elf")
 
 
 @pytest.fixture
