@@ -19,6 +19,7 @@ from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, restart_command
 from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, as_item, failed, ok, warning
+from agent.files.file_store import StoreUnusable
 from agent.records.record_store import RecordStore
 from agent.web.server import are_sockets_configured, systemd_socket_addresses
 
@@ -142,6 +143,8 @@ def check_loops(
             found.append(failed("loops", THIS_HEAD, detail, todo, cause="loop-stuck", items=[loop.name]))
         elif loop.failure_code == JobFailed.default_code:
             has_bug = True  # The doctor has a finding for the job.
+        elif issubclass(loop.failure_class, StoreUnusable):
+            continue  # The dependency `files` has just looked at the store, and the loop may not have since a repair.
         elif loop.failure is not None and str(loop.failure) not in map(str, reported):
             todo = f"fix this; the loop `{loop.name}` tries again by itself"
             items = [loop.name, as_item(loop.failure)]

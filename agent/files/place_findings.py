@@ -18,7 +18,7 @@ from agent.config.sections import TFTP_ROOTS
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheckResult
 from agent.doctor.finding import Finding, warning
 from agent.files.blockers import Blocker
-from agent.files.findings import RESCAN_UNUSED
+from agent.files.findings import RESCAN_UNUSED, is_store_repaired, search_again
 from agent.files.references.match.menus import is_menu, is_named_like_binary
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.unused.file_service import FileService
@@ -55,17 +55,12 @@ class PlaceChecks:
             async with asyncio.timeout(0.8 * CHECK_TIMEOUT):
                 if not totals.succeeded:
                     await self._files.first_scan.wait()
+                if await is_store_repaired(self._files):
+                    await search_again(self._files)
                 if totals.failure is None and await self._texts.take_stamp(totals.menu_blockers) != totals.menu_stamp:
-                    await self._search_again()
+                    await search_again(self._files)
                 return totals.failure is None
         return False
-
-    async def _search_again(self) -> None:
-        try:
-            await self._files.find_unused()
-        except asyncio.CancelledError:  # The periodic search has the time for a large store.
-            self._files.scan_soon()
-            raise
 
     async def _find_omitted_roots(self) -> list[str] | None:
         """Return None if a disk does not answer."""

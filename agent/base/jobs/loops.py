@@ -57,6 +57,7 @@ class Loop(Struct):
     last_success: float | None = None
     failure: Message | None = None
     failure_code: str = ""
+    failure_class: type[AgentError] = AgentError
     failures: int = 0
     overruns: int = 0
     last_progress: float = -math.inf
@@ -73,6 +74,7 @@ class Loop(Struct):
         """Record the end of a run."""
         self.last_run = now
         self.failure, self.failure_code = (error.message, error.code) if error else (None, "")
+        self.failure_class = type(error) if error else AgentError
         if error is None:
             self.last_success = now
         else:

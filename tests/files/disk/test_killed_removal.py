@@ -75,5 +75,5 @@ def test_without_the_right_to_leases_only_own_files_are_unused(shared: Path) -> 
 def test_a_read_only_store_is_a_problem(shared: Path) -> None:
     shared.chmod(0o755)
     answer = run(shared, shared.parent / "references", "problem", NOBODY)
-    assert answer["error"] == "Unavailable"
+    assert answer["error"] == "StoreUnusable"
     assert f"chmod g+ws {shared}" in answer["reason"]

@@ -163,7 +163,7 @@ async def test_an_unusable_store_is_reported_with_the_command(root: Path, files:
     with as_agent():
         for work in (files.prepare_removal(), files.scan(set()), files.stat_files(["a"])):
             with pytest.raises(
-                Unavailable, match=f"{root} is not readable for group {GROUP}. Run: chmod g\\+rx {root}$"
+                Unavailable, match=f"{root} is not readable for group {GROUP}. Run: chmod g\\+rwxs {root}$"
             ):
                 await work
     assert present(root) == {"a"}
