@@ -52,7 +52,10 @@ def connection_error(
 ) -> CliError:
     """Return the CliError for a request without an answer. `may_go_on` says that it removes something."""
     if isinstance(err, PermissionError):
-        reason = f"{agent.socket} is not open to you: become root, or a member of the group clusterware-admin"
+        reason = (
+            f"{agent.socket} is not open to you: become root, or a member of the group clusterware-admin. "
+            "After you have joined that group, log in again"
+        )
         return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.DENIED)
     if isinstance(err, TimeoutError):
         outcome = "The agent may continue, so the removal may go on" if may_go_on else "The agent may continue"

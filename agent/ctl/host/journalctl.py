@@ -10,7 +10,8 @@ from agent.ctl.display.errors import CliError
 from agent.log.journal_query import CLOSED_DIRECTORY, select_newest
 
 MAY_NOT_READ = Message(
-    "you may not read it. Use sudo, or become a member of the group systemd-journal. {}", CLOSED_DIRECTORY
+    "you may not read it. Use sudo, or become a member of the group systemd-journal and log in again. {}",
+    CLOSED_DIRECTORY,
 )
 JSON_OPTIONS = ("--output=json", "--quiet", "--all")
 """Only JSON lines, and no null for a long field."""

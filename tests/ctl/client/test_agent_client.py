@@ -98,7 +98,7 @@ def test_a_slow_agent_is_unreachable(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        ("heads", "become root, or a member of the group clusterware-admin"),
+        ("heads", "a member of the group clusterware-admin. After you have joined that group, log in again"),
         ("token --join", "it is for root: use sudo"),
     ],
 )

@@ -190,6 +190,45 @@ async def test_after_the_remedy_for_closed_exports_a_cleanup_keeps_what_they_nam
     arrange(head, "chown -R 0 $TOP/etc")
 
 
+@pytest.mark.uid0
+@pytest.mark.programs("setfacl")
+@pytest.mark.quick_cases(2)
+@pytest.mark.parametrize(
+    ("place", "text", "is_short"),
+    [
+        ("dhcpd.conf", "dhcpd.conf", True),
+        ("site.conf", "site.conf/n1", False),
+        ("dhcpd6.conf", "dhcpd6.conf", True),
+        ("dhcpd.conf", "dhcpd.conf/n1.conf", True),
+    ],
+)
+async def test_only_the_dhcp_servers_files_in_a_closed_directory_get_the_short_remedy(head, place, text, is_short):
+    head.write("onie.img")
+    arrange(head, f"cd $TOP; text etc/dhcp/{text} 'APPEND url=http://head/onie.img'")
+    arrange(head, "chown -R 4242:4242 $TOP/etc/dhcp; chmod -R o= $TOP/etc/dhcp")
+    head.set("files", scan_also=("/srv/tftp", f"{head.directory}/etc/dhcp/{place}"))
+    remedies = []
+    while len(remedies) < 3 and (findings := await list_findings(head)):
+        remedies.append(re.search("run `(.*?)`", findings[0]["todo"])[1])
+        arrange(head, remedies[-1].replace(AGENT_USER, "root"))
+    assert ("find" not in remedies[0].replace(str(head.directory), "")) is is_short
+    assert len(remedies) == 1 or text == "dhcpd.conf/n1.conf"
+    assert [file["filename"] for file in await head.data("DELETE", "/head/files/unused")] == ["old.img"]
+    arrange(head, "chown -R 0 $TOP/etc")
+
+
+@pytest.mark.release
+@pytest.mark.uid0
+@pytest.mark.programs("setfacl")
+async def test_a_playbook_that_sets_the_mode_again_undoes_the_remedy_unless_the_agents_group_may_read(head):
+    arrange(head, "cd $TOP; text etc/exports '/home *(rw)'; chown 4242:4242 etc/exports; chmod 600 etc/exports")
+    remedy = re.search("run `(.*?)`", (await assert_stops(head, "exports"))["todo"])[1]
+    arrange(head, remedy.replace(AGENT_USER, "root") + "; chmod 600 $TOP/etc/exports")
+    await assert_stops(head, "exports")
+    arrange(head, "cd $TOP/etc; chgrp root exports; chmod 640 exports")
+    await assert_goes_on(head)
+
+
 @pytest.mark.release
 async def test_closed_exports_stop_nothing_if_the_records_are_complete(head):
     arrange(head, "private $TOP/etc/exports")
