@@ -156,7 +156,10 @@ class MembershipChecks(Struct, frozen=True):
 
 
 def _explain_own_objects(count: int) -> Message:
-    """The backup of a join cannot bring them back: its restore would replace the objects of the cluster."""
+    """Return the refusal of a join by a head with so many objects, with the commands that keep them.
+
+    The backup of a join cannot bring them back: its restore would replace the objects of the cluster.
+    """
     file = "own-objects.json"
     return Message(
         "cannot join: this head has {} images, boot configurations or repositories, and those of the cluster would "

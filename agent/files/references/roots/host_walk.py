@@ -1,6 +1,21 @@
 """Walks the paths of `[files] scan_also`, and then the mounts in the store that may have menus.
 
 It enters nothing that the scan of the store lists. A mount in the store counts as outside it.
+
+For example, the store is `/store`, the key has `/srv/tftp`, and that directory has:
+
+    pxelinux.cfg/default
+    vmlinuz -> /store/el9/vmlinuz
+    site -> /store/ds              a local mount, with the text hosts/n1
+    uefi -> /mnt/dvd/EFI/BOOT      on a mounted ISO, with grub.cfg
+
+1. The site's walk lists `/srv/tftp`. `pxelinux.cfg/default` goes into the listing's `files`, which are read later.
+   `vmlinuz` leads to a file that the scan has, so it only becomes one of the `entries`, and keeps `el9/vmlinuz`.
+   The other two links wait: `/store/ds` in `candidates`, and `uefi` in `links_to_media`.
+2. The walk of the mounts lists `/store/ds`, with a limit of its own, and adds `/store/ds/hosts/n1` to `files`. Nothing
+   has shown that this mount is for menus, so that text is `incidental`. `mounted` says that the mount is `ds`.
+3. The medium comes last, and its device goes into `linked_media`. `uefi` is the name of a directory for menus, so the
+   site's walk lists its target, and adds `/mnt/dvd/EFI/BOOT/grub.cfg`. The rest of the medium is not listed.
 """
 
 from __future__ import annotations
@@ -113,9 +128,9 @@ class _Walk:
             self._locator.follow_links_at(real)
             if is_default:
                 self._shared.tftp_roots.add(real)
-            if self._locator.locate_scanned(real) == "":
+            if self._locator.locate_scanned(real).is_store:
                 self._add_store(path, is_link=False)
-            elif not self._add_if_in_store(path) or self._locator.locate_scanned(real) is None:
+            elif not self._add_if_in_store(path) or not self._locator.locate_scanned(real).is_scanned:
                 self._add_target(path, real, is_for_menus=True)
         if not is_default and path not in listing.places:
             listing.unread.setdefault(path, Unread.MISSING)
@@ -142,7 +157,7 @@ class _Walk:
             return
         self._shared.seen.add(path)
         with _noting_denial(self._listing, path):
-            if self._locator.locate_scanned(path) == "":
+            if self._locator.locate_scanned(path).is_store:
                 self._add_store(path, is_link=False)
             elif not self._add_if_in_store(path):
                 self._add_file_or_directory(path)
@@ -156,9 +171,11 @@ class _Walk:
         if stat.S_ISREG(status.st_mode):
             self._add_file(path, status)
         elif stat.S_ISDIR(status.st_mode):
-            self._listing.closed_directories.add(path)
-            self._add_directory(path)
-            self._listing.closed_directories.remove(path)
+            try:
+                self._add_directory(path)
+            except PermissionError:  # The caller notes the denial, but cannot tell a directory from a file.
+                self._listing.closed_directories.add(path)
+                raise
 
     def _add_directory(self, path: str) -> None:
         self._locator.follow_links_at(path)
@@ -213,12 +230,14 @@ class _Walk:
     def _add_unscanned(self, path: str, *, is_for_menus: bool) -> None:
         """Add what the scan does not list at or below a path that leads into the store."""
         top = self._locator.resolve(path, in_store_too=True)
-        inner = self._locator.locate_scanned(top) if top else None
-        if top and inner is None and self._locator.locate(top):
-            self._follow_link(path, top)  # A link in the store leads on to a mount.
-        if not top or inner is None:
+        if not top:
             return
-        if inner and path in self._listing.menus.configured:
+        location = self._locator.locate_scanned(top)
+        if not location.is_scanned:
+            if self._locator.locate(top):
+                self._follow_link(path, top)  # A link in the store leads on to a mount.
+            return
+        if location.is_below_top and path in self._listing.menus.configured:
             with suppress(PermissionError, NotADirectoryError, FileNotFoundError):  # The scan reports a closed one.
                 self._add_menu_directories(_list_menu_directories(path))
         for point in iter_served_mounts(self._locator, top):
@@ -230,7 +249,7 @@ class _Walk:
             elif point not in self._listing.mounted:
                 self._shared.unknown_mounts.add(point)
                 self._shared.candidates.append(point)
-            self._listing.mounted[point] = f"{inner}{point.removeprefix(top)}".lstrip("/")
+            self._listing.mounted[point] = f"{location.in_store}{point.removeprefix(top)}".lstrip("/")
 
     def _add_link(self, path: str) -> None:
         boot = self._shared.boot
@@ -243,10 +262,10 @@ class _Walk:
         if not target:
             return
         self._listing.names.add(path)
-        in_store = self._locator.locate_scanned(target)
-        if in_store:
-            self._add_entry(path, in_store)
-        elif in_store == "":
+        location = self._locator.locate_scanned(target)
+        if location.is_below_top:
+            self._add_entry(path, location.in_store)
+        elif location.is_store:
             with _noting_denial(self._listing, path):
                 self._add_store(path, is_link=True)
         else:
@@ -278,10 +297,10 @@ class _Walk:
         self._add_unscanned(path, is_for_menus=self._is_for_menus(path))
 
     def _add_if_in_store(self, path: str) -> bool:
-        target = self._locator.locate_scanned(path)
-        if target:
-            self._add_entry(path, target)
-        return target is not None
+        location = self._locator.locate_scanned(path)
+        if location.is_below_top:
+            self._add_entry(path, location.in_store)
+        return location.is_scanned
 
 
 class _MountWalk(_Walk):

@@ -2,12 +2,15 @@
 
 import subprocess
 from contextlib import ExitStack
+from pathlib import Path
 from posixpath import basename
 
 import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.references.roots.host_listing import MAX_ENTRIES
+from agent.files.references.roots.host_paths import StoreLocator
+from agent.files.references.roots.host_walk import walk_places
 from agent.files.references.texts.reader import MAX_SMALL_TREES_SIZE
 from tests.files.references.roots.test_host_texts import make_reader
 from tests.files.unused.test_unread_menus import arrange, assert_goes_on, assert_stops, head  # noqa: F401
@@ -144,6 +147,27 @@ async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, scr
     assert [file["filename"] for file in listing["data"]] == ["old.img"]
     assert {basename(text["filename"]) for text in listing["meta"]["unread"]} == {"rescue.cfg", "grub"}
     await assert_goes_on(head)
+
+
+@pytest.mark.release
+@pytest.mark.programs("mksquashfs")
+async def test_the_worked_example_of_the_walk(head, mount):  # noqa: F811
+    mount("""binary el9/vmlinuz; own ds; text ds/hosts/n1; text $TOP/dvd/EFI/BOOT/grub.cfg; text $TOP/dvd/isolinux/a.cfg
+        medium $TOP/mnt/dvd; cd $TOP/srv/tftp; text pxelinux.cfg/default
+        ln -s $STORE/el9/vmlinuz; ln -s $STORE/ds site; ln -s $TOP/mnt/dvd/EFI/BOOT uefi""")
+
+    async def attempt(work, path):
+        work(path)
+
+    locator = StoreLocator([str(head.store)], Path("/proc/self/mountinfo").read_bytes())
+    listing = await walk_places(attempt, locator, head.live.mode, ["/srv/tftp"], None, None)
+    on_mount = f"{head.store}/ds/hosts/n1"
+    on_medium = f"{head.directory}/mnt/dvd/EFI/BOOT/grub.cfg"
+    assert list(listing.files) == [f"{head.tftp}/pxelinux.cfg/default", on_mount, on_medium]
+    assert [(entry.file, entry.path) for entry in listing.entries] == [(f"{head.tftp}/vmlinuz", "el9/vmlinuz")]
+    assert listing.menus.incidental == {on_mount}
+    assert listing.mounted == {f"{head.store}/ds": "ds"}
+    assert listing.linked_media == {locator.find_medium(on_medium)}
 
 
 def put_manual(directory):
