@@ -49,7 +49,7 @@ class ReferenceSearch:
 
     @cached_property
     def nameless(self) -> UntracedFiles:
-        """The files that the objects describe without a `filename`."""
+        """The files that the objects describe without a `filename`, or that may have been moved."""
         return UntracedFiles(self.objects)
 
     @property

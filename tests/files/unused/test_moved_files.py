@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.base.errors import Conflict
 from agent.files.file_entries import format_timestamp
 from agent.files.platform.objects import PlatformObject
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED
@@ -151,6 +152,20 @@ async def test_exactly_the_files_that_are_named_or_like_a_missing_one_stay(recor
     site.store.time = start + SECOND
     missing = {recorded[name] for name in recorded.keys() - present.keys()}
     assert set(await site.unused()) == {name for name in present.keys() - recorded if present[name] not in missing}
+
+
+async def test_moved_files_count_for_the_half_while_another_file_is_missing():
+    site = make_site()
+    for name in "abcdefg":
+        content = describe(site, f"images/{name}") | ({"mtime": None} if name == "g" else {})
+        site.references.others.append(PlatformObject("image", name * 32, name, {"content": content}))
+        site.store.put(f"images/{name}" if name in "abc" else f"moved/{name}", BINARY)
+        site.store.move(1)
+    with pytest.raises(Conflict, match="1 of 7 files would go, and 3 more are objects' files that were moved"):
+        await site.service.remove()
+    assert (await site.service.remove(["moved/g"], dry_run=True)).refusal is None
+    site.set(keep=("moved/[def]",))
+    assert (await site.service.remove(dry_run=True)).refusal is None
 
 
 async def test_a_copy_goes_back_if_the_original_is_lost_during_its_removal():
