@@ -14,24 +14,21 @@ from contextlib import suppress
 from functools import cache
 from itertools import chain, takewhile
 
+from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.store_index import iter_parents, parent_of
 from agent.files.references.roots.host_listing import HostListing
 from agent.files.references.texts.reader import Content
-from agent.files.references.words.checksums import is_checksum_list
+from agent.files.references.words.checksums import is_checksum_line
 from agent.files.references.words.word import Scan, Word
 
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
 _HTML = (".htm", ".html")
-_SCRIPTS = (".sh", ".py", ".pl")
-"""`verify-checksums.sh` is no list of checksums."""
 
 
-def is_manual_or_checksums(listing: HostListing, file: str) -> bool:
-    """Return whether a file is such a text on a linked medium. Those name nearly anything. Ask only about no menu."""
-    if not listing.is_on_linked_medium(file):
-        return False
-    if file.lower().endswith(_HTML) or (is_checksum_list(file) and not file.endswith(_SCRIPTS)):
+def is_manual(listing: HostListing, file: str) -> bool:
+    """Return whether a file of a linked medium is HTML, or below `doc/` or `docs/` at its top."""
+    if file.lower().endswith(_HTML):
         return True
 
     def is_documentation(path: str) -> bool:
@@ -40,6 +37,11 @@ def is_manual_or_checksums(listing: HostListing, file: str) -> bool:
     # A link such as `grub` shows that the site keeps its menus there.
     targets = (directory for directory in iter_parents(file) if directory in listing.menus.links)
     return is_documentation(file) and not any(map(listing.menus.leads_to_menus, filter(is_documentation, targets)))
+
+
+def has_checksums(start: str) -> bool:
+    """Return whether a text that is named like a list of checksums is one, and no script such as `verify-checksums`."""
+    return not start.startswith("#!") and any(map(is_checksum_line, start.splitlines()))
 
 
 class OwnWords:
@@ -58,11 +60,14 @@ class OwnWords:
             if isinstance(content, Scan) and listing.is_on_linked_medium(path):
                 self.texts[parent_of(path)].append(content)
 
-    def find(self, directory: str) -> dict[Word, Sequence[str]]:
-        """Return those in the texts of a directory, each with the paths in the store that it may still mean. Blocks.
+    def find(self, directories: Sequence[str]) -> dict[str, dict[Word, Sequence[str]]]:
+        """Return those of each directory, each with the paths in the store that it may still mean. Blocks.
 
         This asks the medium and not the listing, because a link may lead to only a part of it.
         """
+        return {escape_non_utf8(directory): self._find_in(directory) for directory in directories}
+
+    def _find_in(self, directory: str) -> dict[Word, Sequence[str]]:
         medium = self._locator.find_medium(directory)
         above = (directory, *iter_parents(directory))
         bases = list(takewhile(lambda path: self._locator.find_medium(path) == medium, above))
@@ -91,7 +96,8 @@ class OwnWords:
         yield path
         above_medium = iter_parents(top) if word.path.startswith("/") else ()
         for root in (*self._places, *above_medium):
-            if in_store := self._locator.locate(f"{root}/{path}"):
+            target = self._locator.resolve(f"{root}/{path}")
+            if target and not self._locator.find_medium(target) and (in_store := self._locator.locate(target)):
                 yield in_store
 
 

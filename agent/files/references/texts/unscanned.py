@@ -54,7 +54,7 @@ class UnscannedPaths:
         for path, scan in texts:
             place = self._rule.place_of(path)
             # Each word of such a text may name its neighbor.
-            takes_all = bool(path) and self._tops is not None and self._is_unscanned(path)
+            takes_all = bool(path) and self._tops is not None and self.is_unscanned(path)
             for line in scan.lines:
                 checkpoint(path)
                 if line not in suspects:
@@ -62,14 +62,15 @@ class UnscannedPaths:
                 for word in line if takes_all else suspects[line]:
                     paths.update(self._rule.list_possible_paths(word, place))
         targets = {target for path in paths for target in self._index.follow_links(path)}
-        return sorted(filter(self._is_unscanned, targets - self._tried))
+        return sorted(filter(self.is_unscanned, targets - self._tried))
 
     def _may_be_unscanned(self, word: str) -> bool:
         if self._tops is None:
             return "." in word or "/" in word
         return _HIDDEN.search(word) is not None or not self._top_names.isdisjoint(word.split("/"))
 
-    def _is_unscanned(self, path: str) -> bool:
+    def is_unscanned(self, path: str) -> bool:
+        """Return whether no scan would list a file at this path."""
         if self._tops is None or _HIDDEN.search(path):
             return True
         return any(parent in self._tops for parent in iter_parents(path))

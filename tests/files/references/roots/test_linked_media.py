@@ -55,7 +55,9 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/docs/gpu "$LIVE"; mkdir $TFTP/pxelinux.cfg; outside docs/gpu pxelinux.cfg/0A',
         'text $DVD/hosts/doc/n1 "$LIVE"; inside',
         'text $DVD/docker/n1 "$LIVE"; inside',
-        'text $DVD/verify-checksums.sh "$LIVE"; inside',
+        'text $DVD/verify-checksums "$LIVE"; inside',
+        'for line in "#!/bin/sh" "$(md5sum live.img)" "$LIVE"; do text $DVD/md5sum.sh "$line"; done; inside',
+        'text $DVD/a.cfg "INCLUDE docs/b"; text $DVD/docs/b "INCLUDE docs/c"; text $DVD/docs/c "$LIVE"; outside',
         'text $TFTP/doc/n1.html "$LIVE"; outside',
         'text $DVD/doc/n1.html "$LIVE"; medium $TFTP/site; ln -s site $TFTP/current',
     ],
@@ -66,7 +68,9 @@ async def test_every_other_text_keeps_its_files(head, mount, script):  # noqa: F
 
 
 @pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("link", ["inside", "outside", "inside EFI/BOOT uefi", "outside EFI/BOOT uefi"])
+@pytest.mark.parametrize(
+    "link", ["inside", "outside", "inside EFI/BOOT uefi", "outside EFI/BOOT uefi", "own images; inside"]
+)
 async def test_the_names_of_a_mediums_own_files_keep_no_namesakes_elsewhere(head, mount, link):  # noqa: F811
     mount(_HELPERS + _RHEL + link)
     assert await head.unused() == RETIRED
@@ -95,8 +99,12 @@ async def test_a_word_keeps_what_a_server_may_deliver_for_it(head, mount, script
 
 
 @pytest.mark.release
-async def test_a_namesake_in_the_store_is_read_and_stops_a_cleanup_while_it_is_closed(head, mount):  # noqa: F811
-    mount(_HELPERS + 'text $DVD/ks/n1; text $DVD/grub.cfg "linux k inst.ks=/ks/n1"; text ks/n1 "$LIVE"; inside')
+@pytest.mark.parametrize(
+    ("script", "closed"), [(":", "ks/n1"), (":", "ks"), ("own ks", "ks/n1"), ("mkdir $TOP/a; ln -s $TOP/a ks", "ks/n1")]
+)
+async def test_a_namesake_in_the_store_is_read_and_stops_a_cleanup_while_closed(head, mount, script, closed):  # noqa: F811
+    menu = 'text $DVD/ks/n1; text $DVD/grub.cfg "linux k inst.ks=/ks/n1"'
+    mount(f'{_HELPERS}{script}; {menu}; text ks/n1 "$LIVE"; inside')
     assert await head.unused() == {"old.img"}
-    (head.store / "ks/n1").chmod(0)
+    (head.store / closed).chmod(0)
     await assert_stops(head, "ks/n1")
