@@ -62,12 +62,14 @@ async def test_a_closed_menu_shows_in_the_first_report_after_the_repair(head):
     assert str(tftp) in problems["scan_also"]
 
 
-async def test_a_later_failure_of_the_trash_is_reported(head):
-    with forbidden(head.store):
-        await fail_once(head)
+async def test_a_later_failure_of_the_trash_with_the_same_error_is_reported(head):
+    (trash := head.store / ".trash").mkdir(mode=0o500)
+    await fail_once(head)
+    first = (await list_problems(head))["files"]
+    trash.chmod(0o700)
     assert await list_problems(head) == {}
     await head.data("DELETE", "/head/files/unused")
     (trashed,) = head.store.glob(".trash/*/old.img")
     trashed.parent.chmod(0o600)
     await fail_once(head)
-    assert "Permission denied" in (await list_problems(head))["loops"]
+    assert (await list_problems(head))["loops"] == first

@@ -174,7 +174,8 @@ def _find_store_problems(config: Config, *, with_mode: bool = True) -> list[Text
     if not stat.S_ISDIR(status.st_mode):
         return [f"the file store {root} is not a directory. Change [files] root"]
     user = find_user(AGENT_USER)
-    if user and os.geteuid() == 0 and (closed := closed_parent(root, user, status.st_gid)):
+    groups = [status.st_gid] if status.st_gid else []  # The agent joins the store's group, unless that is root's.
+    if user and os.geteuid() == 0 and (closed := closed_parent(root, user, *groups)):
         return [Message("the agent cannot reach {}: {}", root, command("chmod", "o+x", closed, root=True))]
     if user and status.st_uid == user.uid:
         return []

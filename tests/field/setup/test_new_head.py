@@ -223,6 +223,22 @@ def test_setup_explains_or_applies_an_unusual_configuration(head: Head, change: 
     assert "all well" in head.run("cw-headctl", "setup").stdout
 
 
+def test_the_advice_for_a_store_of_root_in_a_closed_directory_comes_to_an_end(head: Head) -> None:
+    """`config check` asked for the same chmod again, because it took the agent for a member of root's group."""
+    before = head.path(CONFIG).read_text()
+    head.run(
+        "sh", "-ec", f"umask 077; mkdir -p /private/images; sed -i 's|^root = .*|root = /private/images|' {CONFIG}"
+    )
+    outputs = []
+    for advice in ("chmod o+x /private", "chgrp clusterware-agent /private/images && chmod g+rwxs /private/images"):
+        done = head.run("cw-headctl", "config", "check", check=False)
+        outputs.append((advice, done.stdout + done.stderr))
+        head.run("sh", "-ec", advice)
+    head.write(CONFIG, before)
+    for advice, output in outputs:
+        assert advice in output
+
+
 def test_doctor_reports_an_ssh_host_key_that_was_made_after_the_start(head: Head) -> None:
     """The agent gets the key only at its start."""
     head.run("sh", "-ec", f"rm /etc/ssh/ssh_host_ed25519_key*; {RESTART}; ssh-keygen -A")
