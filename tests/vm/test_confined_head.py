@@ -10,9 +10,11 @@ from typing import Any
 import pytest
 
 from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
+from agent.config.system_files import ADMIN_GROUP
+from agent.ctl.host.unit_groups import check_admin_group
 from tests.journey.page import Page
 from tests.support.documents import ROOT
-from tests.support.heads.head import AUTO_CONFIG, SOCKET
+from tests.support.heads.head import AUTO_CONFIG, CONFIG, SOCKET, wait_for
 from tests.vm.machine import Machine, boot
 
 pytestmark = pytest.mark.timeout(3600)
@@ -71,6 +73,15 @@ def find_open_ports(head: Machine) -> dict[str, str]:
 def open_firewall(head: Machine, page: str) -> None:
     lines = [command.text for command in Page(page).commands if command.text.startswith("firewall-cmd")]
     head.run("\n".join(lines).replace("10.1.0.0/16", f"{CLUSTER}.0/24"))
+
+
+def read_setting(head: Machine, section: str, key: str) -> dict[str, Any]:
+    settings = json.loads(head.run(f"curl -s --unix-socket /{SOCKET} http://head/head/config"))["data"]
+    return next(one for one in settings if (one["section"], one["key"]) == (section, key))
+
+
+def set_key(head: Machine, key: str, value: str) -> None:
+    head.run(f"sed -i -E 's/^#?{key} =.*/{key} = {value}/' {CONFIG}")
 
 
 def test_setup_starts_the_agent_with_a_linked_store(head: Machine) -> None:
@@ -161,6 +172,41 @@ def test_the_kernel_applies_the_priorities_and_limits(head: Machine) -> None:
     assert limits.splitlines() == [str(1536 * 2**20), "256", "max 0"]
 
 
+def test_a_reload_reaches_the_running_agent(head: Machine) -> None:
+    process = head.run(f"systemctl show -P MainPID {SERVICE_UNIT}")
+    set_key(head, "min_age", "1s")
+
+    head.run(f"systemctl reload {SERVICE_UNIT}")
+
+    wait_for(lambda: read_setting(head, "files", "min_age")["value"] == 1, "the reload", 300)
+    assert head.run(f"systemctl show -P MainPID {SERVICE_UNIT}") == process
+
+
+def test_the_advice_renumbers_the_operators_group_and_keeps_the_labels(head: Machine) -> None:
+    (finding,) = check_admin_group({ADMIN_GROUP: 900}, 5000)
+
+    head.run(str(finding.command))
+
+    assert head.run(f"stat -c %g /{SOCKET}") == "5000"
+    assert head.run("restorecon -nv /etc/{group,gshadow,passwd}*") == ""
+
+
+@pytest.mark.parametrize(("kind", "option"), [("iso9660", "-J"), ("udf", "-udf")])
+def test_a_linked_medium_keeps_what_its_menu_names_and_no_namesake(head: Machine, kind: str, option: str) -> None:
+    head.run(f"""
+        cd $(mktemp -d) && mkdir EFI images && cp /bin/true images/initrd.img
+        echo 'initrd /images/initrd.img http://head1/{kind}-live.img' > EFI/grub.cfg
+        genisoimage -quiet -r {option} -o /srv/images/{kind}.iso .
+        cd /srv/images && mkdir -p {kind} /srv/tftp && mount -t {kind} -o loop,ro {kind}.iso {kind}
+        ln -s /srv/images/{kind} /srv/tftp/ && cp /bin/true {kind}-live.img
+        install -d -m 2775 -g clusterware-agent {kind}-old && cp /bin/true {kind}-old/initrd.img""")
+    wait_for(lambda: head.run("find /srv/images/ -xdev -type f -newerct '2 seconds ago'") == "", "min_age", 300)
+
+    head.run("cw-headctl files rm --yes --force")
+
+    assert head.run(f"cd /srv/images && find {kind}[-.]* -type f | sort | xargs") == f"{kind}-live.img {kind}.iso"
+
+
 def test_the_advice_starts_an_agent_whose_base_ini_was_moved_into_place(head: Machine) -> None:
     head.run("echo '[app:main]' > base.ini && chcon -t user_home_t base.ini")
     head.run(f"mkdir -p $(dirname {BASE_INI}) && mv base.ini {BASE_INI}")
@@ -182,8 +228,7 @@ def test_the_agent_starts_with_a_base_ini_that_is_web_content(head: Machine) -> 
 
     head.run(f"systemctl restart {SERVICE_UNIT}")
 
-    settings = json.loads(head.run(f"curl -s --unix-socket /{SOCKET} http://head/head/config"))["data"]
-    (setting,) = (one for one in settings if (one["section"], one["key"]) == ("head", "uid"))
+    setting = read_setting(head, "head", "uid")
     assert (setting["value"], setting["origin"]) == (uid, f"{BASE_INI}: head.uid")
 
 
@@ -194,3 +239,19 @@ def test_the_manual_loads_the_module_without_the_rpm(head: Machine) -> None:
     head.run(page.command("semodule -i").text)
 
     assert re.search("clusterware_head_agent +cil", head.run("semodule --list-modules=full"))
+
+
+def test_the_trash_expires_beside_a_chronyd_without_a_server(head: Machine) -> None:
+    """The agent's monotonic clock follows the machine's date here, so that `date` lets hours pass."""
+    head.run("printf 'local stratum 10\\nrtcsync\\n' > /etc/chrony/chrony.conf && systemctl start chrony")
+    wait_for(lambda: "Stratum         : 10" in head.run("chronyc -n tracking"), "chronyd", 300)
+    head.run("echo 'import time; time.monotonic = time.time' >> /etc/python3.11/sitecustomize.py")
+    set_key(head, "trash_ttl", "3h")
+    head.run(f"systemctl restart {SERVICE_UNIT} && cw-headctl database clean --yes")
+
+    def is_in_trash_after(hours: int) -> bool:
+        head.run(f"date -s '{hours} hours' && cw-headctl database clean --yes")
+        return bool(head.run("find /srv/images/.trash -name 'udf-old*'"))
+
+    assert is_in_trash_after(2)
+    assert not is_in_trash_after(2)
