@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
-import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from agent.base.text.advice import Message, command
@@ -26,7 +27,7 @@ def sandbox_problem(path: Path) -> str | None:
 
 def closed_parent(path: Path, account: Account, *more_groups: int) -> Path | None:
     """Return the first directory above `path` that a user may not enter. Only root can call this."""
-    return _find_denied(dict.fromkeys(reversed(path.resolve().parents), "-x"), account, more_groups)
+    return _find_denied(dict.fromkeys(reversed(path.resolve().parents), os.X_OK), account, more_groups)
 
 
 def check_readable(path: Path, user: str) -> None:
@@ -45,37 +46,35 @@ def _check_file(path: Path, account: Account) -> None:
     if problem := sandbox_problem(path):
         raise ConfigError(f"{path}: {problem}. Replace the link by a copy")
     path = path.resolve()
-    place = closed_parent(path, account) or _find_denied({path: "-r"}, account)
+    place = closed_parent(path, account) or _find_denied({path: os.R_OK}, account)
     if place is None:
         return
     run = command("chgrp", user, place, root=True).then(command("chmod", "g+r" if place == path else "g+x", place))
     raise ConfigError(Message("{} Run: {}", f"{path}: cannot be read by the user {user}.", run))
 
 
-def _find_denied(tests: Mapping[Path, str], account: Account, groups: Sequence[int] = ()) -> Path | None:
-    """Return the first path for which its option of test(1) fails for a user. Raises LookupTimeout."""
+def _find_denied(modes: Mapping[Path, int], account: Account, groups: Sequence[int] = ()) -> Path | None:
+    """Return the first path to which a user lacks the access. Raises LookupTimeout."""
 
     def find(*more_groups: int) -> Path | None:
-        all_groups = [account.gid, *groups, *more_groups]
-        return next((path for path, option in tests.items() if not _test_as(account, all_groups, option, path)), None)
+        with _acting_as(account, [*groups, *more_groups]):
+            return next((path for path, mode in modes.items() if not os.access(path, mode, effective_ids=True)), None)
 
     # The user's other groups seldom matter, and their look-up waits for a directory service.
     return find() and find(*list_groups(account.name))
 
 
-def _test_as(account: Account, groups: Sequence[int], option: str, path: Path) -> bool:
-    """Return whether a test passes for another user. In this process, seteuid(2) would affect all threads."""
-    done = subprocess.run(
-        ["/bin/sh", "-c", 'test "$@"', "test", option, path],
-        user=account.uid,
-        group=account.gid,
-        extra_groups=groups,
-        # That user can inspect the process, so it gets neither root's variables nor root's terminal.
-        env={},
-        cwd="/",
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        start_new_session=True,
-        check=False,
-    )
-    return done.returncode == 0
+@contextmanager
+def _acting_as(account: Account, more_groups: Sequence[int]) -> Iterator[None]:
+    """Use the file permissions of another user in this thread. The other threads stay root, unlike with seteuid(2)."""
+    libc = ctypes.CDLL(None)
+    group, groups = os.getegid(), os.getgroups()
+    os.setgroups([account.gid, *more_groups])
+    os.setegid(account.gid)
+    libc.setfsuid(account.uid)
+    try:
+        yield
+    finally:
+        libc.setfsuid(0)
+        os.setegid(group)
+        os.setgroups(groups)
