@@ -178,7 +178,7 @@ def test_a_reload_reaches_the_running_agent(head: Machine) -> None:
 
     head.run(f"systemctl reload {SERVICE_UNIT}")
 
-    wait_for(lambda: read_setting(head, "files", "min_age")["value"] == 1, "the reload", 300)
+    wait_for(lambda: read_setting(head, "files", "min_age")["value"] == "1s", "the reload", 300)
     assert head.run(f"systemctl show -P MainPID {SERVICE_UNIT}") == process
 
 
