@@ -84,14 +84,15 @@ async def test_what_the_commands_register_and_upload_stays_and_is_named_among_ma
     ):
         assert (await head.ctl(*map(str, words))).returncode == 0
     files = [image, iso, kernel, initramfs, *head.store.glob("up.content.*")]
+    (head.store / "moved").mkdir()
     for number, file in enumerate(files):
-        file.rename(head.store / f"z{number}.part")
+        file.rename(head.store / f"moved/z{number}.part")
     assert await head.unused() == {"old.img"}
 
     head.set("files", min_age=3600.0)
-    large = put(head.store, "new/large", BINARY * 100)
+    large = put(head.store, "large", BINARY * 100)
     for number in range(MAX_KEPT_LISTED):
-        os.link(large, head.store / f"new/{number}")
+        os.link(large, head.store / f"new{number}")
     assert "files unused" in (await head.ctl("files", "missing")).stdout
     lines = (await head.ctl("files", "unused")).stdout.splitlines()
     for number, file in enumerate(files):
@@ -163,7 +164,7 @@ async def test_moved_files_count_for_the_half_while_another_file_is_missing():
         site.store.move(1)
     with pytest.raises(Conflict, match="1 of 7 files would go, and 3 more are objects' files that were moved"):
         await site.service.remove()
-    assert (await site.service.remove(["moved/g"], dry_run=True)).refusal is None
+    assert (await site.service.remove([f"moved/{name}" for name in "defg"], dry_run=True)).refusal is None
     site.set(keep=("moved/[def]",))
     assert (await site.service.remove(dry_run=True)).refusal is None
 
