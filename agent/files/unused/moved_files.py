@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterable, Sequence
-from pathlib import Path
+from collections.abc import Iterable
 
 from agent.base.text.advice import Text
 from agent.files.batches import batches
 from agent.files.file_entries import FileStat
 from agent.files.file_store import FileStore
-from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
+from agent.files.objects.filename_fields import possible_paths
 from agent.files.references.match.named_path import match_filename
-from agent.files.references.search import ReferenceSearch
 from agent.files.unused_rules import UntracedFiles
 
 
@@ -25,16 +22,6 @@ async def find_moved(
         if absent := await _select_absent(store, store_name, untraced.list_possible_originals(batch)):
             reasons |= {file.filename: reason for file in batch if (reason := untraced.explain_moved(file, absent))}
     return reasons
-
-
-async def are_all_found(store: FileStore, root: Path, search: ReferenceSearch, moved: Sequence[FileStat]) -> bool:
-    """Return whether each file that the objects name is in its place, or among the `moved`. Raises Unavailable."""
-
-    def list_others() -> set[str]:
-        named = {field.filename for field in iter_filename_fields(search.objects, root)}
-        return named - search.nameless.list_possible_originals(moved)
-
-    return not await _select_absent(store, root.name, await asyncio.to_thread(list_others))
 
 
 async def _select_absent(store: FileStore, store_name: str, filenames: Iterable[str]) -> set[str]:

@@ -28,7 +28,8 @@ async def head(tmp_path):
     """The image el9 has `images/el9.img`, and only `old.img` is unused."""
     with bound_by_modes():
         async with image_site(tmp_path) as head:
-            await head.add_image("live")
+            await head.add_image("compute")
+            await head.add_image("login")
             head.write("old.img")
             status = put(head.store, "images/el9.img").stat()
             content = {"filename": "images/el9.img", "size": len(BINARY), "mtime": format_timestamp(status.st_mtime_ns)}
@@ -155,16 +156,18 @@ async def test_exactly_the_files_that_are_named_or_like_a_missing_one_stay(recor
     assert set(await site.unused()) == {name for name in present.keys() - recorded if present[name] not in missing}
 
 
-async def test_moved_files_count_for_the_half_while_another_file_is_missing():
+async def test_moved_files_count_for_the_half_so_that_what_has_moved_with_them_stays_too():
     site = make_site()
     for name in "abcdefg":
         content = describe(site, f"images/{name}") | ({"mtime": None} if name == "g" else {})
         site.references.others.append(PlatformObject("image", name * 32, name, {"content": content}))
         site.store.put(f"images/{name}" if name in "abc" else f"moved/{name}", BINARY)
         site.store.move(1)
-    with pytest.raises(Conflict, match="1 of 7 files would go, and 3 more are objects' files that were moved"):
-        await site.service.remove()
-    assert (await site.service.remove([f"moved/{name}" for name in "defg"], dry_run=True)).refusal is None
+    for names in (None, ["moved"]):
+        with pytest.raises(Conflict, match=r"1 of 7 files would go, .* were moved it is 4\."):
+            await site.service.remove(names, recursive=True)
+    site.store.link("moved/g", "moved/h")  # So the search examines all files, and not only the named ones.
+    assert (await site.service.remove(["moved/g", "moved/h"], dry_run=True)).refusal is None
     site.set(keep=("moved/[def]",))
     assert (await site.service.remove(dry_run=True)).refusal is None
 
