@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import cache
 from itertools import chain, takewhile
@@ -42,6 +42,21 @@ def is_manual(listing: HostListing, file: str) -> bool:
 def has_checksums(start: str) -> bool:
     """Return whether a text that is named like a list of checksums is one, and no script such as `verify-checksums`."""
     return not start.startswith("#!") and any(map(is_checksum_line, start.splitlines()))
+
+
+def select_loaded(
+    listing: HostListing, skipped: Set[str], contents: Mapping[str, Content], menus: Sequence[str]
+) -> list[str]:
+    """Return the skipped files that a text includes, or that one of the menus names with its directory."""
+    scans = {path: content for path, content in contents.items() if isinstance(content, Scan)}
+    includes = {name for scan in scans.values() for name in scan.includes}
+    lines = (line for menu in menus if menu in scans for line in scans[menu].lines)
+    named = {_end_of(word.path) for word in chain.from_iterable(lines)}
+    return sorted(file for file in skipped if _end_of(file) in named or listing.menus.is_included(file, includes))
+
+
+def _end_of(path: str) -> tuple[str, ...]:
+    return tuple(path.split("/")[-2:])
 
 
 class OwnWords:

@@ -51,6 +51,8 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/hosts/n1 "$LIVE"; outside',
         'text $DVD/docs/gpu.cfg "$LIVE"; outside',
         'text $DVD/docs/gpu "$LIVE"; outside; text $TFTP/pxelinux.cfg/default "INCLUDE dvd/docs/gpu"',
+        'text $DVD/docs/gpu "$LIVE"; outside; text $TFTP/boot.ipxe "chain dvd/docs/gpu"',
+        'text $DVD/docs/post.sh "$LIVE"; text $DVD/ks.cfg "sh /run/install/repo/docs/post.sh"; inside',
         'text $DVD/docs/net/n1 "$LIVE"; outside docs/net grub',
         'text $DVD/docs/gpu "$LIVE"; mkdir $TFTP/pxelinux.cfg; outside docs/gpu pxelinux.cfg/0A',
         'text $DVD/hosts/doc/n1 "$LIVE"; inside',
