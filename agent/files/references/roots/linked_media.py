@@ -14,12 +14,12 @@ from contextlib import suppress
 from functools import cache
 from itertools import chain, takewhile
 
-from agent.files.paths import escape_non_utf8
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.budget import checkpoint
-from agent.files.references.match.store_index import iter_parents, parent_of
+from agent.files.references.match.store_index import iter_parents, name_of, parent_of
 from agent.files.references.roots.host_listing import HostListing
 from agent.files.references.texts.reader import Content
-from agent.files.references.words.checksums import is_checksum_line
+from agent.files.references.words.checksums import is_checksum_line, is_checksum_list
 from agent.files.references.words.word import Scan, Word
 
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
@@ -44,19 +44,34 @@ def has_checksums(start: str) -> bool:
     return not start.startswith("#!") and any(map(is_checksum_line, start.splitlines()))
 
 
-def select_loaded(
-    listing: HostListing, skipped: Set[str], contents: Mapping[str, Content], menus: Sequence[str]
-) -> list[str]:
-    """Return the skipped files that a text includes, or that one of the menus names with its directory."""
-    scans = {path: content for path, content in contents.items() if isinstance(content, Scan)}
-    includes = {name for scan in scans.values() for name in scan.includes}
-    lines = (line for menu in menus if menu in scans for line in scans[menu].lines)
-    named = {_end_of(word.path) for word in chain.from_iterable(lines)}
-    return sorted(file for file in skipped if _end_of(file) in named or listing.menus.is_included(file, includes))
+def select_loaded(listing: HostListing, skipped: Set[str], contents: Mapping[str, Content]) -> list[str]:
+    """Return the skipped files whose name is in one of these texts: a node may load them, by whatever command.
+
+    HTML and checksums load nothing further, and name each other. So they count only after an `INCLUDE` or the like.
+    """
+    scans = [content for content in contents.values() if isinstance(content, Scan)]
+    includes = {name for scan in scans for name in scan.includes}
+    names = set[str]()
+    for scan in scans:
+        checkpoint()
+        names.update(map(_as_include, chain.from_iterable(scan.lines)))
+
+    def is_loaded(file: str) -> bool:
+        if listing.menus.is_included(file, includes):
+            return True
+        if file.lower().endswith(_HTML) or is_checksum_list(file):
+            return False
+        links = listing.menus.links.get(parent_of(file), ())
+        return listing.menus.is_included(file, names) or any(f"{name_of(link)}/" in names for link in links)
+
+    return sorted(filter(is_loaded, skipped))
 
 
-def _end_of(path: str) -> tuple[str, ...]:
-    return tuple(path.split("/")[-2:])
+def _as_include(word: Word) -> str:
+    """Return the last part of the word, or its directory if that part has a variable: `docs/` for `docs/${mac}`."""
+    path = unescape_non_utf8(word.text)
+    name = name_of(path)
+    return f"{name_of(parent_of(path))}/" if "*" in name else name
 
 
 class OwnWords:

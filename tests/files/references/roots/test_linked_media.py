@@ -55,6 +55,7 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/docs/post.sh "$LIVE"; text $DVD/ks.cfg "sh /run/install/repo/docs/post.sh"; inside',
         'text $DVD/docs/net/n1 "$LIVE"; outside docs/net grub',
         'text $DVD/docs/gpu "$LIVE"; mkdir $TFTP/pxelinux.cfg; outside docs/gpu pxelinux.cfg/0A',
+        'text $DVD/n1.html "$LIVE"; text $DVD/a.cfg "APPEND inst.ks=http://head/dvd/n1.html"; outside',
         'text $DVD/hosts/doc/n1 "$LIVE"; inside',
         'text $DVD/docker/n1 "$LIVE"; inside',
         'text $DVD/verify-checksums "$LIVE"; inside',
@@ -67,6 +68,35 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
 async def test_every_other_text_keeps_its_files(head, mount, script):  # noqa: F811
     mount(_HELPERS + script)
     assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.quick_cases(2)
+@pytest.mark.parametrize(
+    "script",
+    [
+        "text $TFTP/boot.ipxe 'chain dvd/docs/${hostname}'; outside",
+        "text $TFTP/pxelinux.cfg/default 'CONFIG n1'; outside docs/n-gpu n1",
+        "text $TFTP/boot.ipxe 'chain site/n-gpu'; outside docs site",
+        "text $TFTP/boot.ipxe 'chain site/${hostname}'; outside docs site",
+        "text $TFTP/boot.ipxe 'chain dvd/docs/n-${role}'; outside",
+        "text $TFTP/grub.cfg 'source $prefix/n-gpu'; outside",
+        "text $TFTP/boot.ipxe 'chain dvd/docs/a'; text $DVD/docs/a 'chain n-gpu'; text $DVD/docs/n-gpu a; outside",
+        "text $TFTP/boot.ipxe 'chain hosts/n1'; text $TFTP/hosts/n1 'chain /dvd/docs/n-gpu'; outside",
+        "text $DVD/a.cfg 'INCLUDE main'; text $DVD/main 'CONFIG docs/n-gpu'; inside",
+    ],
+)
+async def test_a_text_below_docs_counts_however_another_one_loads_it(head, mount, script):  # noqa: F811
+    mount(f'{_HELPERS}text $DVD/docs/n-gpu "$LIVE"; {script}')
+    assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    "line", ["# See help/a.html", "# See /DOCS/ and doc/a", "APPEND integrity-check /md5sum.txt", "KERNEL ${name}.txt"]
+)
+async def test_a_mention_in_a_menu_does_not_open_the_manual(head, mount, line):  # noqa: F811
+    mount(f"{_HELPERS}{_MANUAL}text $DVD/grub.cfg '{line}'; outside")
+    assert await head.unused() == {"old.img", "live.img", "images/el8.img", "debs/bash.deb"}
 
 
 @pytest.mark.quick_cases(1)
