@@ -19,7 +19,7 @@ from agent.files.references.budget import checkpoint
 from agent.files.references.match.store_index import iter_parents, name_of, parent_of
 from agent.files.references.roots.host_listing import HostListing
 from agent.files.references.texts.reader import Content
-from agent.files.references.words.checksums import is_checksum_line, is_checksum_list
+from agent.files.references.words.checksums import is_checksum_line
 from agent.files.references.words.word import Scan, Word
 
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
@@ -59,7 +59,7 @@ def select_loaded(listing: HostListing, skipped: Set[str], contents: Mapping[str
     def is_loaded(file: str) -> bool:
         if listing.menus.is_included(file, includes):
             return True
-        if file.lower().endswith(_HTML) or is_checksum_list(file):
+        if file.lower().endswith(_HTML) or not is_manual(listing, file):
             return False
         links = listing.menus.links.get(parent_of(file), ())
         return listing.menus.is_included(file, names) or any(f"{name_of(link)}/" in names for link in links)

@@ -53,6 +53,7 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/docs/gpu "$LIVE"; outside; text $TFTP/pxelinux.cfg/default "INCLUDE dvd/docs/gpu"',
         'text $DVD/docs/gpu "$LIVE"; outside; text $TFTP/boot.ipxe "chain dvd/docs/gpu"',
         'text $DVD/docs/post.sh "$LIVE"; text $DVD/ks.cfg "sh /run/install/repo/docs/post.sh"; inside',
+        'text $DVD/docs/checksum.sh "$LIVE"; text $TFTP/ks.cfg "sh /run/install/repo/docs/checksum.sh"; outside',
         'text $DVD/docs/net/n1 "$LIVE"; outside docs/net grub',
         'text $DVD/docs/gpu "$LIVE"; mkdir $TFTP/pxelinux.cfg; outside docs/gpu pxelinux.cfg/0A',
         'text $DVD/n1.html "$LIVE"; text $DVD/a.cfg "APPEND inst.ks=http://head/dvd/n1.html"; outside',
