@@ -76,6 +76,7 @@ def reboot(ldap: Directory, *, runs_sysusers: bool) -> None:
     head.crash()
     head.power_on()
     assert (head.show("systemd-sysusers.service", "ActiveState") == "active") == runs_sysusers
+    ldap.resume()  # If sssd starts before slapd listens, it stays offline for more than a minute.
 
 
 def is_operator(head: Head) -> bool:
@@ -151,13 +152,11 @@ def test_the_doctor_cures_a_head_that_lacks_the_local_group(ldap: Directory, cur
 
     forget_local_group(head)
     reboot(ldap, runs_sysusers=False)
-    ldap.resume()
     follow(head, while_down)
     assert is_operator(head)
 
     forget_local_group(head)
     reboot(ldap, runs_sysusers=True)
-    ldap.resume()
     follow(head, problems(head)["admin-group-differs"])
     assert is_operator(head)
     assert local_number(head) == ADMINS
@@ -165,7 +164,6 @@ def test_the_doctor_cures_a_head_that_lacks_the_local_group(ldap: Directory, cur
     forget_local_group(head)
     ldap.delete_group(ADMIN_GROUP)
     reboot(ldap, runs_sysusers=False)
-    ldap.resume()
     follow(head, problems(head)["agent-stopped"], step=1)
     assert not problems(head)
 
