@@ -137,7 +137,7 @@ def _remove_files(head: Head) -> None:
     assert "To do: systemctl reload" in types(head, "cw-headctl config apply")
     head.reload_agent()
     assert said(head, "cw-headctl config apply") == "Nothing to write: the configuration is applied.\n"
-    wait_for(lambda: "is only" not in said(head, "cw-headctl files unused"), "the file to be old enough")
+    wait_for(lambda: head.api("GET", "/head/files/unused").data, "the file to be old enough")
     assert "kept" not in said(head, "cw-headctl files unused")
     assert "add --yes" in said(head, "cw-headctl files rm", status=USAGE)
     assert "cw-headctl files restore " in said(head, "cw-headctl files rm --yes")
