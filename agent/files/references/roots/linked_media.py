@@ -24,6 +24,7 @@ from agent.files.references.words.word import Scan, Word
 
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
 _HTML = (".htm", ".html")
+_PREAMBLE = ("#", "-----BEGIN PGP SIGNED", "Hash:")
 
 
 def is_manual(listing: HostListing, file: str) -> bool:
@@ -41,7 +42,8 @@ def is_manual(listing: HostListing, file: str) -> bool:
 
 def has_checksums(start: str) -> bool:
     """Return whether a text that is named like a list of checksums is one, and no script such as `verify-checksums`."""
-    return not start.startswith("#!") and any(map(is_checksum_line, start.splitlines()))
+    lines = (line for line in start.splitlines() if line.strip() and not line.startswith(_PREAMBLE))
+    return not start.startswith("#!") and is_checksum_line(next(lines, ""))
 
 
 def select_loaded(listing: HostListing, skipped: Set[str], contents: Mapping[str, Content]) -> list[str]:

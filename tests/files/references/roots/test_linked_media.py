@@ -15,6 +15,8 @@ inside() { medium el9; ln -s $STORE/el9/$1 $TFTP/${2:-dvd}; }
 _MANUAL = """binary images/el8.img; binary debs/bash.deb; text $DVD/grub.cfg
 for name in doc/a/notes.txt DOCS/notes help/a.html A.HTM; do text $DVD/$name 'Copy it to /images/'; done
 for name in md5sum.txt pool/SHA256SUMS; do text $DVD/$name "$(md5sum debs/bash.deb)"; done
+for line in '-----BEGIN PGP SIGNED MESSAGE-----' 'Hash: SHA256' '' '# 5000 bytes' "$(sha256sum --tag debs/bash.deb)"
+do echo "$line" >> $DVD/CHECKSUM; done
 """
 _RHEL = """for name in images/pxeboot/{vmlinuz,initrd.img} isolinux/{initrd.img,linux}; do binary $DVD/$name; done
 ln -s ../images/pxeboot/vmlinuz $DVD/isolinux
@@ -61,6 +63,7 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/docker/n1 "$LIVE"; inside',
         'text $DVD/verify-checksums "$LIVE"; inside',
         'for line in "#!/bin/sh" "$(md5sum live.img)" "$LIVE"; do text $DVD/md5sum.sh "$line"; done; inside',
+        'for line in "md5sum -c <<E" "$(md5sum live.img)" E; do text $DVD/checksum.sh "$line"; done; outside',
         'text $DVD/a.cfg "INCLUDE docs/b"; text $DVD/docs/b "INCLUDE docs/c"; text $DVD/docs/c "$LIVE"; outside',
         'text $TFTP/doc/n1.html "$LIVE"; outside',
         'text $DVD/doc/n1.html "$LIVE"; medium $TFTP/site; ln -s site $TFTP/current',
