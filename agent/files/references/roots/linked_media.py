@@ -41,9 +41,14 @@ def is_manual(listing: HostListing, file: str) -> bool:
 
 
 def has_checksums(start: str) -> bool:
-    """Return whether a text that is named like a list of checksums is one, and no script such as `verify-checksums`."""
-    lines = (line for line in start.splitlines() if line.strip() and not line.startswith(_PREAMBLE))
-    return not start.startswith("#!") and is_checksum_line(next(lines, ""))
+    """Return whether a text that is named like a list of checksums is one, for the medium's own files.
+
+    A script such as `verify-checksums` is none. Nor is a list of URLs, which a node may download.
+    """
+    lines = [line for line in start.splitlines() if line.strip() and not line.startswith(_PREAMBLE)]
+    if not lines or start.startswith("#!") or not is_checksum_line(lines[0]):
+        return False
+    return not any("://" in line for line in filter(is_checksum_line, lines))
 
 
 def select_loaded(listing: HostListing, skipped: Set[str], contents: Mapping[str, Content]) -> list[str]:

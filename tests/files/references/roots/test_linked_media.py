@@ -64,6 +64,7 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/verify-checksums "$LIVE"; inside',
         'for line in "#!/bin/sh" "$(md5sum live.img)" "$LIVE"; do text $DVD/md5sum.sh "$line"; done; inside',
         'for line in "md5sum -c <<E" "$(md5sum live.img)" E; do text $DVD/checksum.sh "$line"; done; outside',
+        'text $DVD/checksums.txt "$(md5sum live.img | sed s,live,http://head/live,)"; outside',
         'text $DVD/a.cfg "INCLUDE docs/b"; text $DVD/docs/b "INCLUDE docs/c"; text $DVD/docs/c "$LIVE"; outside',
         'text $TFTP/doc/n1.html "$LIVE"; outside',
         'text $DVD/doc/n1.html "$LIVE"; medium $TFTP/site; ln -s site $TFTP/current',
