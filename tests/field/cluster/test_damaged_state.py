@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere, failing, stop_with_etcd
+from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere, failing, stop_with_etcd, wait_for_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.operations import copied_state, recovers, replace_state, reports
 from tests.support.machine.disk_faults import frozen
@@ -158,6 +158,8 @@ def test_a_head_saves_its_records_when_the_others_were_restored_from_snapshots(
 def test_no_other_voter_may_stop_while_the_state_disk_of_one_hangs(cluster: Cluster) -> None:
     """hashicorp/consul#22064. Its etcd still answers, so all was well, and another voter was allowed to stop."""
     one, other, stuck = cluster.heads
+    # This makes etcd commit its database file. If the disk hangs during a commit, etcd answers nothing.
+    wait_for_etcd(stuck, "maintenance/hash")
     with frozen(stuck.path(STATE)):
         wait_for(lambda: other.api("POST", "/images", {"name": "frozen"}).status in (201, 409), "a write", 60)
         assert one.run("cw-headctl", "heads", "ok-to-stop", check=False).returncode == 3
