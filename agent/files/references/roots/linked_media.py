@@ -25,6 +25,9 @@ from agent.files.references.words.word import Scan, Word
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
 _HTML = (".htm", ".html")
 _PREAMBLE = ("#", "-----BEGIN PGP SIGNED", "Hash:")
+_SIGNATURE = "-----BEGIN PGP SIGNATURE"
+_ELSEWHERE = re.compile(r"[\s*(:]/|\.\./|\$")
+"""An absolute path, also after a scheme or a host, a path that leads upwards, or a variable."""
 
 
 def is_manual(listing: HostListing, file: str) -> bool:
@@ -40,15 +43,14 @@ def is_manual(listing: HostListing, file: str) -> bool:
     return is_documentation(file) and not any(map(listing.menus.leads_to_menus, filter(is_documentation, targets)))
 
 
-def has_checksums(start: str) -> bool:
-    """Return whether a text that is named like a list of checksums is one, for the medium's own files.
+def lists_only_own_files(text: str) -> bool:
+    """Return whether a text that is named like a list of checksums is one, and only for the medium's own files.
 
-    A script such as `verify-checksums` is none. Nor is a list of URLs, which a node may download.
+    A script such as `verify-checksums` is none. Nor is a list of other files, which a node may download.
     """
-    lines = [line for line in start.splitlines() if line.strip() and not line.startswith(_PREAMBLE)]
-    if not lines or start.startswith("#!") or not is_checksum_line(lines[0]):
-        return False
-    return not any("://" in line for line in filter(is_checksum_line, lines))
+    signed = text.partition(_SIGNATURE)[0]
+    lines = [line for line in signed.splitlines() if line.strip() and not line.startswith(_PREAMBLE)]
+    return bool(lines) and all(is_checksum_line(line) and not _ELSEWHERE.search(line) for line in lines)
 
 
 def select_loaded(listing: HostListing, skipped: Set[str], contents: Mapping[str, Content]) -> list[str]:

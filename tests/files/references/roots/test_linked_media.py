@@ -17,6 +17,7 @@ for name in doc/a/notes.txt DOCS/notes help/a.html A.HTM; do text $DVD/$name 'Co
 for name in md5sum.txt pool/SHA256SUMS; do text $DVD/$name "$(md5sum debs/bash.deb)"; done
 for line in '-----BEGIN PGP SIGNED MESSAGE-----' 'Hash: SHA256' '' '# 5000 bytes' "$(sha256sum --tag debs/bash.deb)"
 do echo "$line" >> $DVD/CHECKSUM; done
+printf '%s\\n' '-----BEGIN PGP SIGNATURE-----' 'Comment: https://vendor.example/' '' iQIzBAEB >> $DVD/CHECKSUM
 """
 _RHEL = """for name in images/pxeboot/{vmlinuz,initrd.img} isolinux/{initrd.img,linux}; do binary $DVD/$name; done
 ln -s ../images/pxeboot/vmlinuz $DVD/isolinux
@@ -64,7 +65,6 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
         'text $DVD/verify-checksums "$LIVE"; inside',
         'for line in "#!/bin/sh" "$(md5sum live.img)" "$LIVE"; do text $DVD/md5sum.sh "$line"; done; inside',
         'for line in "md5sum -c <<E" "$(md5sum live.img)" E; do text $DVD/checksum.sh "$line"; done; outside',
-        'text $DVD/checksums.txt "$(md5sum live.img | sed s,live,http://head/live,)"; outside',
         'text $DVD/a.cfg "INCLUDE docs/b"; text $DVD/docs/b "INCLUDE docs/c"; text $DVD/docs/c "$LIVE"; outside',
         'text $TFTP/doc/n1.html "$LIVE"; outside',
         'text $DVD/doc/n1.html "$LIVE"; medium $TFTP/site; ln -s site $TFTP/current',
@@ -72,6 +72,34 @@ async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  
 )
 async def test_every_other_text_keeps_its_files(head, mount, script):  # noqa: F811
     mount(_HELPERS + script)
+    assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("before", [1000, 0])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "$SUM  http://head/live.img",
+        "$SUM  head:$STORE/live.img",
+        "$SUM  $STORE/live.img",
+        "$SUM *$STORE/live.img",
+        "MD5 ($STORE/live.img) = $SUM",
+        "$SUM  ../live.img",
+        r"$SUM  \${base}/live.img",
+        "$LIVE",
+    ],
+)
+async def test_a_list_of_checksums_counts_if_any_line_is_about_more_than_the_medium(head, mount, line, before):  # noqa: F811
+    own_files = f'for n in $(seq {before}); do echo "$SUM  pool/$n.deb"; done > $DVD/md5sum.txt'
+    mount(f'{_HELPERS}SUM={"0" * 32}; {own_files}; text $DVD/md5sum.txt "{line}"; inside')
+    assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.release
+async def test_the_other_texts_of_a_medium_leave_room_for_one_that_is_loaded(head, mount):  # noqa: F811
+    others = "mkdir $DVD/pool; for n in $(seq 16); do printf '%1023s\\n' $(seq 1024) > $DVD/pool/$n.txt; done"
+    mount(f'{_HELPERS}{others}; text $DVD/docs/gpu "$LIVE"; text $TFTP/boot.ipxe "chain dvd/docs/gpu"; outside')
     assert await head.unused() == {"old.img"}
 
 
