@@ -38,7 +38,7 @@ with socket.socket(socket.AF_UNIX) as sock:
 
 @pytest.fixture(scope="module", params=[pytest.param(name, marks=directory.needs(name)) for name in ("nslcd", "sssd")])
 def ldap(heads: Heads, request: pytest.FixtureRequest) -> Iterator[Directory]:
-    head = heads.boot(f"lookups-{request.param}")
+    head = heads.boot(f"lookups-{request.param}", state_size="600M")  # The last test starts etcd.
     ldap = directory.install(head, request.param)
     ldap.add_group("staff", STAFF)
     ldap.add_group("project", PROJECT)
@@ -107,7 +107,7 @@ def test_a_new_group_of_the_store_holds_up_neither_a_reload_nor_the_doctor(ldap:
 def test_the_heartbeats_go_on(heads: Heads, ldap: Directory) -> None:
     """This is the last test, because the head stays in its cluster."""
     head = ldap.head
-    other = heads.boot(f"beside-{ldap.client}")
+    other = heads.boot(f"beside-{ldap.client}", state_size="600M")
     cluster = Cluster(heads, [head])
     cluster.add([other])
     cluster.settled()
