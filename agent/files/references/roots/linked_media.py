@@ -25,7 +25,7 @@ from agent.files.references.words.word import Scan, Word
 _DOCUMENTATION = re.compile(r"/docs?(?:/|\Z)", re.IGNORECASE)
 _HTML = (".htm", ".html")
 _PREAMBLE = ("#", "-----BEGIN PGP SIGNED", "Hash:")
-_SIGNATURE = "-----BEGIN PGP SIGNATURE"
+_SIGNATURE = re.compile(r"-----BEGIN PGP SIGNATURE-----(?:(?!-----).)*?-----END PGP SIGNATURE-----", re.DOTALL)
 _ELSEWHERE = re.compile(r"[\s*(:]/|\.\./|\$")
 """An absolute path, also after a scheme or a host, a path that leads upwards, or a variable."""
 
@@ -48,8 +48,7 @@ def lists_only_own_files(text: str) -> bool:
 
     A script such as `verify-checksums` is none. Nor is a list of other files, which a node may download.
     """
-    signed = text.partition(_SIGNATURE)[0]
-    lines = [line for line in signed.splitlines() if line.strip() and not line.startswith(_PREAMBLE)]
+    lines = [line for line in _SIGNATURE.sub("", text).splitlines() if line.strip() and not line.startswith(_PREAMBLE)]
     return bool(lines) and all(is_checksum_line(line) and not _ELSEWHERE.search(line) for line in lines)
 
 

@@ -18,6 +18,7 @@ for name in md5sum.txt pool/SHA256SUMS; do text $DVD/$name "$(md5sum debs/bash.d
 for line in '-----BEGIN PGP SIGNED MESSAGE-----' 'Hash: SHA256' '' '# 5000 bytes' "$(sha256sum --tag debs/bash.deb)"
 do echo "$line" >> $DVD/CHECKSUM; done
 printf '%s\\n' '-----BEGIN PGP SIGNATURE-----' 'Comment: https://vendor.example/' '' iQIzBAEB >> $DVD/CHECKSUM
+echo '-----END PGP SIGNATURE-----' >> $DVD/CHECKSUM
 """
 _RHEL = """for name in images/pxeboot/{vmlinuz,initrd.img} isolinux/{initrd.img,linux}; do binary $DVD/$name; done
 ln -s ../images/pxeboot/vmlinuz $DVD/isolinux
@@ -94,6 +95,12 @@ async def test_a_list_of_checksums_counts_if_any_line_is_about_more_than_the_med
     own_files = f'for n in $(seq {before}); do echo "$SUM  pool/$n.deb"; done > $DVD/md5sum.txt'
     mount(f'{_HELPERS}SUM={"0" * 32}; {own_files}; text $DVD/md5sum.txt "{line}"; inside')
     assert await head.unused() == {"old.img"}
+
+
+@pytest.mark.release
+async def test_a_line_after_the_signature_of_a_list_counts(head, mount):  # noqa: F811
+    mount(f'{_HELPERS}{_MANUAL}text $DVD/CHECKSUM "$LIVE"; outside')
+    assert "live.img" not in await head.unused()
 
 
 @pytest.mark.release
