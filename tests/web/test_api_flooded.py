@@ -22,6 +22,7 @@ from agent.web.connections.limits import (
     MAX_CONNECTIONS_PER_ORIGIN,
     MAX_LARGE_HANDSHAKES,
     MAX_SLOW_CONNECTIONS,
+    TIMEOUT,
 )
 from agent.web.request.context import MAX_CONCURRENT_BODY_BYTES
 from tests.support.agents.daemon import Daemon, configure, ready
@@ -158,7 +159,9 @@ async def test_clients_that_never_read_are_limited(agent: Daemon) -> None:
         for _ in range(MAX_SLOW_CONNECTIONS + GREEDY):
             sockets.append(tls := greedy(agent, "127.0.6.6"))
             tls.sendall(b"GET /openapi.json HTTP/1.1\r\nHost: x\r\n\r\n" * 30)
-        assert open_connections(agent) - connections < MAX_SLOW_CONNECTIONS + GREEDY // 2
+        # A client counts as slow only when its buffers are full. After the whole timeout, all would be closed anyway.
+        limit = connections + MAX_SLOW_CONNECTIONS + GREEDY // 2
+        await wait_for(lambda: open_connections(agent) < limit, seconds=TIMEOUT / 3)
         assert agent.memory() - before < (10 + MAX_SLOW_CONNECTIONS * 0.7) * 2**20
         assert await answers(agent)
 
