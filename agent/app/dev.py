@@ -76,6 +76,7 @@ def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -
         bus_address=bus_address,
         no_restart_reason=READ_ONLY if is_read_only else "",
         trusts_every_filesystem=True,
+        own_store=directory / dev_directory.STORE,
         etc=directory / dev_directory.ETC,
         absent_parts=frozenset(
             ("static files", *(() if has_services else ("systemd",)), *(("services",) if is_read_only else ()))

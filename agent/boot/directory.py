@@ -79,6 +79,8 @@ class BootDirectory:
         """The size and mtime of each target when it was last known as whole. No record tells about a former file."""
         self.filenames: frozenset[str] | None = None
         """The files of all sets, relative to the store. None until the directory was read."""
+        self.released: Mapping[str, float] = {}
+        """Those of them that only former sets have, each with the monotonic time of the last link to such a set."""
 
     def read(self, names: Collection[str] = ()) -> Listing:
         """List the directory, and note its files. `names` are those of the boot configurations, if known."""
@@ -159,6 +161,12 @@ class BootDirectory:
     def _note_files(self, listing: Listing) -> None:
         store = f"{os.path.realpath(self._store)}/"
         self.filenames = frozenset(path.removeprefix(store) for one in listing.sets.values() for path in one.values())
+        last_linked: dict[str, float] = {}
+        for set_id, targets in listing.sets.items():
+            since = self._unlinked_since.get(set_id, math.inf)
+            for filename in (path.removeprefix(store) for path in targets.values()):
+                last_linked[filename] = max(since, last_linked.get(filename, since))
+        self.released = {filename: since for filename, since in last_linked.items() if since < math.inf}
 
     def _is_intact(self, set_id: str, listing: Listing) -> bool:
         directory = f"{self.root}/{SETS}/{set_id}"

@@ -15,7 +15,7 @@ from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, Unavailable
 from agent.base.jobs.loops import Loops, Pause
 from agent.base.jobs.monitor import JobFailed
-from agent.base.text.advice import Message
+from agent.base.text.advice import Message, Text
 from agent.base.text.formatting import join_some
 from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
@@ -26,6 +26,7 @@ from agent.copies.local.copy_state import OUTSIDE, Copy
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
+from agent.files.retention import explain_released
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
 
@@ -50,8 +51,10 @@ class DirectoryHangs(DiskHangs):
 class BootDisk:
     """The boot directory and its thread. It is an `ObjectSource` without objects, which keeps the files of all sets."""
 
-    def __init__(self, disks: Disks, root: Path, store: Path) -> None:
-        self.directory = BootDirectory(root, store)
+    def __init__(self, disks: Disks, root: Path, live: LiveConfig, clock: Clock) -> None:
+        self.directory = BootDirectory(root, live.config.files.root)
+        self._live = live
+        self._clock = clock
         self._disk = disks.boot
         self._thread = Threads("boot")
 
@@ -78,11 +81,13 @@ class BootDisk:
         """Return no object."""
         return ()
 
-    async def list_released(self) -> dict[str, str]:
+    async def list_released(self) -> dict[str, Text]:
         """Return the files of all sets. Only the agent makes sets, so one reading of the disk is enough."""
         if self.directory.filenames is None:
             await self.run(self.directory.read)
-        return dict.fromkeys(self.directory.filenames or (), "a boot set has it")
+        min_age = self._live.config.files.min_age
+        former = explain_released(self.directory.released, "a former boot set has it", self._clock, min_age)
+        return {name: former.get(name, "a boot set has it") for name in self.directory.filenames or ()}
 
 
 class RoundResult(Struct, frozen=True):

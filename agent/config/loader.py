@@ -100,6 +100,7 @@ def load(
         doubts=tuple(doubts),
         peer_url=find_peer_url(base),
         store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
+        is_platform_store=bool(root) or any(_is_within(files.root, store) for store in stores),
         store_doubt=doubt,
         root_doubt=root_doubt,
     )
@@ -110,12 +111,15 @@ def load(
 
 
 def _overlap(first: Path, second: Path) -> bool:
-    """Return whether one directory is the other or contains it, also through a link or a second mount."""
+    return _is_within(first, second) or _is_within(second, first)
+
+
+def _is_within(inner: Path, outer: Path) -> bool:
+    """Return whether one directory is the other or below it, also through a link or a second mount."""
     with contextlib.suppress(OSError):
-        if first.samefile(second):
+        if inner.samefile(outer):
             return True
-    first, second = Path(os.path.realpath(first)), Path(os.path.realpath(second))
-    return first.is_relative_to(second) or second.is_relative_to(first)
+    return Path(os.path.realpath(inner)).is_relative_to(os.path.realpath(outer))
 
 
 def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = None) -> tuple[list[str], list[str]]:
@@ -135,6 +139,7 @@ def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = Non
         fresh = replace(fresh, **{section: replace(getattr(fresh, section), **kept)})
     used = live.config
     fresh = replace(fresh, store_from_platform=used.store_from_platform, store_doubt=used.store_doubt)
+    fresh = replace(fresh, is_platform_store=used.is_platform_store)
     root_doubt = used.root_doubt if "files.root" in later else fresh.root_doubt
     live.config = replace(fresh, origins=origins, peer_url=used.peer_url, root_doubt=root_doubt)
     return changed, later

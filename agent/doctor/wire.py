@@ -83,6 +83,9 @@ class ScanLine(Struct, frozen=True):
     unused: int
     unused_bytes: int
     ago: float
+    unmanaged: int = 0
+    """The site's files that would go if they were named. `unused` has those that a cleanup would take."""
+    unmanaged_bytes: int = 0
 
 
 class StoreLine(Struct, frozen=True):

@@ -89,6 +89,7 @@ class FileStat(Struct, frozen=True, gc=False):
     """Bytes that the file occupies on the disk. For a sparse file these are fewer than `size`."""
     obstacle: Obstacle | None = None
     """Why the agent cannot move the file out of its directory."""
+    is_directory: bool = False
 
 
 class FileInspection(Struct, frozen=True, gc=False):

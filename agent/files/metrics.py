@@ -19,17 +19,18 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
     files: dict[str, float] = {}
     sizes: dict[str, float] = {}
     if scan.last_success is not None:
-        files |= {"referenced": scan.referenced, "unused": scan.unused, "kept": scan.kept}
-        sizes |= {"unused": scan.unused_bytes}
+        files |= {"referenced": scan.referenced, "unused": scan.unused, "unmanaged": scan.unmanaged, "kept": scan.kept}
+        sizes |= {"unused": scan.unused_bytes, "unmanaged": scan.unmanaged_bytes}
     if trash.disk_usage is not None:
         files["trash"], sizes["trash"] = trash.content.files, trash.content.bytes
     yield gauge(
         "files",
-        "Files by state. `kept`: unreferenced, but too new or in use. The agent counts them every 10 to 30 minutes.",
+        "Files by state. `unmanaged`: unused, but the site's. `kept`: unreferenced, but too new or in use. "
+        "The agent counts them every 10 to 30 minutes.",
         files,
         "state",
     )
-    yield gauge("files_bytes", "Size of the unused files and of the trash.", sizes, "state")
+    yield gauge("files_bytes", "Size of the unused and unmanaged files, and of the trash.", sizes, "state")
     yield counter("files_scans_total", "Scans by result.", {"done": scan.succeeded, "failed": scan.failed}, "result")
     yield counter("files_scan_seconds_total", "Total duration of the successful scans.", scan.seconds)
     yield gauge(

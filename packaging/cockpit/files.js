@@ -1,5 +1,5 @@
 // The unused files of the head's store, and its trash, the largest files first.
-import { button, confirm, count, element, message, renderTable, size, time, render } from "./elements.js";
+import { button, code, confirm, count, element, message, renderTable, size, time, render } from "./elements.js";
 
 const SHOWN = 100;
 const $ = id => document.getElementById(id);
@@ -9,7 +9,8 @@ const selected = () => [...document.querySelectorAll("#unused td input:checked")
 export async function renderFiles(agent, perform, nameOf) {
     const areRead = await Promise.all([
         list(agent, nameOf, "/head/files/unused", $("unused"), $("unused-size"), ["", "File", "Kind", "Size", "Modified"],
-            file => [checkbox(file), file.filename, file.kind, size(file.size), time(file.modified)], "Every file is in use."),
+            file => [checkbox(file), file.filename, file.kind, size(file.size), time(file.modified)],
+            "A cleanup would remove nothing.", renderUnmanaged),
         list(agent, nameOf, "/head/files/trash", $("trash"), $("trash-size"), ["File", "Size", "Removed", ""],
             file => [file.filename, size(file.size), time(file.removed), restore(file, perform)], "The trash is empty."),
     ]);
@@ -23,7 +24,7 @@ const checkbox = ({ filename }) =>
 const restore = ({ filename, slot }, perform) => button("Restore", filename, () =>
     perform(`restore ${filename}`, "POST", "/head/files/restore", { filenames: [filename], slot }));
 
-async function list(agent, nameOf, path, table, total, titles, cells, empty) {
+async function list(agent, nameOf, path, table, total, titles, cells, empty, renderMeta = () => {}) {
     const { head } = agent;
     try {
         const { data, meta } = await agent.request("GET", path);
@@ -33,12 +34,22 @@ async function list(agent, nameOf, path, table, total, titles, cells, empty) {
         renderTable(table, titles, rows, empty);
         const more = data.length > SHOWN ? `, the ${SHOWN} largest are shown` : "";
         total.textContent = data.length ? `${count(meta.files, "file")}, ${size(meta.bytes)}${more}` : "";
+        renderMeta(meta);
         return true;
     } catch (error) {
         render(table, element("caption", {}, message(error.message, error.steps, nameOf)));
         total.textContent = "";
+        renderMeta({});
         return false;
     }
+}
+
+function renderUnmanaged({ unmanaged }) {
+    $("unmanaged").hidden = !unmanaged?.files;
+    if (unmanaged?.files)
+        render($("unmanaged"), element("span", {},
+            `Files of the site, which no cleanup takes: ${count(unmanaged.files, "file")}, ${size(unmanaged.bytes)}. `,
+            "To see them, run this on that head: ", code("cw-headctl files unused")));
 }
 
 function renderRemove() {

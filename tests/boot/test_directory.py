@@ -19,7 +19,7 @@ from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
 from agent.boot.plan import BootCause, BootProblem, is_as_written
-from agent.config import Config, LiveConfig
+from agent.config import Config, FilesConfig, LiveConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.fakes.clock import StillClock
@@ -59,8 +59,9 @@ class Site:
                 self.asked.set()
             return self.faults
 
-        self.disk = disk = BootDisk(DISKS, self.root, self.store)
-        self.keeper = BootKeeper(self.disk, self.records, find_faults, lambda: False, LiveConfig(Config()), self.clock)
+        live = LiveConfig(Config(files=FilesConfig(root=self.store)))
+        self.disk = disk = BootDisk(DISKS, self.root, live, self.clock)
+        self.keeper = BootKeeper(self.disk, self.records, find_faults, lambda: False, live, self.clock)
         task = asyncio.create_task(self.keeper.run(Loops(DISKS)))
         try:
             yield self

@@ -31,6 +31,7 @@ from agent.copies.fetch.sources import rank_sources
 from agent.copies.jobs import CopyJob, CopyJobs
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
+from agent.copies.local.known_files import KnownFiles
 from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
@@ -70,7 +71,8 @@ class OneHead:
         state = JsonStateFile(DISKS, self._state / "replaced.json")
         self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
         self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, None, live)
-        self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, live, self.clock)
+        self.known = KnownFiles(self.store, self.checker, lambda: SimpleNamespace(cluster="c" * 32))
+        self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, self.known, live, self.clock)
         self.service = CopyService(
             DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live
         )
@@ -253,7 +255,7 @@ async def test_a_record_may_go_while_its_file_is_checked(head):
     (head.root / "f").write_bytes(b"1")
     check = asyncio.create_task(head.checker.check(await head.record("f", b"1"), "recorded"))
     while not check.done():
-        await head.checker.follow_records({})
+        await head.checker.follow_records({}, await head.known.read_history())
         await asyncio.sleep(0)
     assert check.result().filename == "f"
 
@@ -276,7 +278,7 @@ async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_succes
     (head.root / "third").write_bytes(b"3")
     await head.checker.check(third, "recorded")
     assert await head.kept.update() == []
-    assert "min_age" in (await head.kept.list_released())["first"]
+    assert "min_age" in str((await head.kept.list_released())["first"])
     head.clock.move(MIN_AGE)
     assert await head.kept.list_released() == {}
 

@@ -4,6 +4,7 @@ import ctypes
 import importlib
 import os
 import signal
+import sys
 from pathlib import Path
 
 from agent.__main__ import main
@@ -23,6 +24,7 @@ if __name__ == "__main__":
         systemd=SystemdAccess.NONE,
         addresses=addresses,
         trusts_every_filesystem=True,
+        own_store=Path(sys.argv[-1]).parent / "store",
         runs_etcd_as_child=True,
         etc=Path("/nonexistent/etc"),
     )

@@ -64,6 +64,7 @@ async def test_unused_files_are_listed_with_their_kind_and_reason(http: aiohttp.
     assert answer["meta"] == {
         **{"files": 2, "bytes": 40960, "scanned": 5, "took": 0.0},
         **{"kept": kept, "kept_total": 1, "skipped": [], "unmatched_keep": []},
+        "unmanaged": {"files": 0, "bytes": 0, "largest": []},
     }
 
 

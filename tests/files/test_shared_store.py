@@ -156,7 +156,7 @@ async def sharing(tmp_path, request):
         await heads[0].add_image("production")
         for number in range(5):
             await heads[1].add_image(f"needed{number}")
-        heads[0].write("old.iso")
+        await heads[1].retire("old.iso")
         yield *heads, request.param
 
 

@@ -9,6 +9,7 @@ from agent.files.file_entries import FileStat, Obstacle, TrashedFile, format_tim
 from agent.files.paths import escape_non_utf8
 from agent.files.trash.expiry import ClockReading, select_expired, select_for_early_removal
 from agent.files.unused_rules import (
+    LeftOut,
     effective_min_age,
     hard_link_reason,
     is_temporary,
@@ -107,7 +108,7 @@ def test_a_removal_of_too_much_is_refused(
     referenced: int,
     refuses: bool,  # noqa: FBT001
 ) -> None:
-    assert (safety_refusal(going, scanned, referenced) is not None) is refuses
+    assert (safety_refusal(going, scanned, referenced, LeftOut()) is not None) is refuses
 
 
 def _trashed(age: float, name: str = "a") -> TrashedFile:

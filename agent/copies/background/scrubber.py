@@ -16,6 +16,7 @@ from agent.copies.fetch.pacer import Pacer
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import Copy, needs_reading
+from agent.copies.local.known_files import KnownFiles
 from agent.copies.local.named_files import filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
@@ -44,6 +45,7 @@ class Scrubber:
         catalog: FileCatalog,
         checker: CopyChecker,
         kept: KeptFiles,
+        known: KnownFiles,
         live: LiveConfig,
         clock: Clock,
     ) -> None:
@@ -51,6 +53,7 @@ class Scrubber:
         self._catalog = catalog
         self._checker = checker
         self._kept = kept
+        self._known = known
         self._live = live
         self._clock = clock
         self._must_scan = asyncio.Event()
@@ -119,7 +122,7 @@ class Scrubber:
 
     async def _read_unread(self) -> None:
         copies = await self._scan()
-        await self._checker.follow_records({name: copy.file for name, copy in copies.items()})
+        await self._checker.follow_records(copies, await self._known.read_history())
         deadline = time.monotonic() + _ROUND_TIME
         unread = filenames_by_priority([copy.file for copy in self._select_unread(copies.values())])
         for name in unread:

@@ -19,15 +19,14 @@ from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
 from agent.files.remembered_names import RememberedNames, release_names
+from agent.files.retention import explain_released
 
 REPLACED_FILE = "replaced-files.json"
 
 History = Mapping[str, Annotated[tuple[str, ...], Meta(min_length=1)]]
 """For each field that names a file: the last file that this head verified, and all later ones in their order."""
 
-_RELEASED_REASON = (
-    "an object referred to it, and this head verified the file that replaces it less than files.min_age ago"
-)
+_RELEASED_CAUSE = "an object referred to it, and this head has verified the file that replaces it"
 _PARTIAL_REASON = "is the beginning of a file from another head. The next attempt continues it"
 
 
@@ -107,7 +106,7 @@ class KeptFiles:
     async def list_released(self) -> dict[str, Text]:
         """Return the files, each with the reason why it stays."""
         state, files = await self._update_state()
-        reasons: dict[str, Text] = dict.fromkeys(state.released, _RELEASED_REASON)
+        reasons = explain_released(state.released, _RELEASED_CAUSE, self._clock, self._live.config.files.min_age)
         reasons |= dict.fromkeys(await self._partial_files.names(), _PARTIAL_REASON)
         for field, (*replaced, successor) in state.history.items():
             for name in replaced:

@@ -33,11 +33,13 @@ from agent.copies.local.copy_state import (
     needs_reading,
 )
 from agent.copies.local.named_files import NamedFile
+from agent.copies.local.record_history import RecordHistory
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.objects.filename_fields import possible_paths
 from agent.files.references.match.named_path import match_filename
+from agent.files.upload_names import is_upload_name
 
 log = structlog.get_logger()
 
@@ -46,8 +48,8 @@ READINGS_FILE = "checksums.json"
 ReadMode = Literal["none", "changed", "recorded", "all"]
 """Which files a check reads: none; those that have changed since they were read; all with a recorded checksum; all."""
 
-_DAMAGE_RETENTION = 90 * 86400.0
-"""Seconds for which the reading of a damaged file is kept even if the file is gone. It may return from the trash."""
+_RETENTION = 90 * 86400.0
+"""Seconds for which the reading of an upload or a damaged file outlasts the file. It may return from the trash."""
 _DAMAGE_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.EILSEQ)
 """What Linux reports for a bad sector, and for a block or a structure with a wrong checksum."""
 
@@ -169,7 +171,8 @@ class CopyChecker:
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
         """Store the checksum that was computed while a file was written, so that it need not be read."""
-        return await self._store_reading(file, CopyReading(FileStamp.of(status), checksum, at=self._now()))
+        reading = CopyReading(FileStamp.of(status), checksum, at=self._now())
+        return await self._store_reading(file, reading, is_written=True)
 
     async def remember_failure(
         self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
@@ -199,18 +202,26 @@ class CopyChecker:
         reading = await self._last_reading(filename)
         return reading.recorded if reading else frozenset()
 
-    async def follow_records(self, named: Mapping[str, NamedFile]) -> None:
-        """Note the recorded checksums. Forget the files that no object names, and that do not exist."""
+    async def list_readings(self) -> dict[str, CopyReading]:
+        """Return the last reading of each file."""
+        return dict(await self._load())
+
+    async def follow_records(self, named: Mapping[str, Copy], history: RecordHistory) -> None:
+        """Note which files the objects have, and how the others have lost theirs. Forget the others that are gone."""
         readings = await self._load()
-        unnamed = {}
-        for name, reading in readings.items():
-            if name not in named:
-                is_damaged = bool(reading.mismatches(reading.recorded))
-                if not is_damaged or self._now() - reading.time > _DAMAGE_RETENTION:
-                    unnamed[name] = reading
-            elif named[name].checksums and named[name].checksums != reading.recorded:
-                readings[name] = replace(reading, recorded=named[name].checksums)
+        for name, copy in named.items():
+            if noted := _note_named(readings.get(name), copy, history.cluster):
+                readings[name] = noted
                 self._is_saved = False
+        unnamed = {}
+        for name in readings.keys() - named.keys():
+            reading = readings[name]
+            if (loss := history.find_loss(name, reading)) != reading.lost_by:
+                readings[name] = replace(reading, lost_by=loss)
+                self._is_saved = False
+            may_return = is_upload_name(name) or reading.mismatches(reading.recorded)
+            if not may_return or self._now() - reading.time > _RETENTION:
+                unnamed[name] = readings[name]
         copies = await self.inspect([NamedFile(filename=name) for name in unnamed])
         for name, copy in copies.items():
             # An upload may have stored a new reading during the inspection.
@@ -244,7 +255,9 @@ class CopyChecker:
             return bool(copy.file.checksums) or has_failed
         return mode == "all"
 
-    async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
+    async def _store_reading(
+        self, file: NamedFile, new: CopyReading, found: FoundFile | None = None, *, is_written: bool = False
+    ) -> Copy:
         readings = await self._load()
         found = found or FoundFile(file.filename, new.stamp)
         old = readings.get(file.filename)
@@ -253,6 +266,11 @@ class CopyChecker:
         if not recorded and old:
             recorded = old.recorded
         new = replace(new, recorded=recorded)
+        if old:
+            named_in = old.named_in if old.stamp.has_same_content(new.stamp) else None
+            new = replace(new, named_in=named_in, lost_by=old.lost_by)
+        elif is_upload_name(file.filename) and not file.fields and not is_written:
+            new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
         readings[file.filename] = new
         self._is_saved = False
         copy = judge_copy(file, found, new)
@@ -293,6 +311,20 @@ class CopyChecker:
             if self._readings is None:  # A concurrent call may have loaded them, and added to them since.
                 self._readings = saved
         return self._readings
+
+
+def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReading | None:
+    """Return the reading of a file that objects name, if it has to change."""
+    checksums = copy.file.checksums
+    reading = last
+    if copy.stamp and last is None:
+        reading = CopyReading(copy.stamp, None)
+    elif copy.stamp and last and not checksums and not last.stamp.has_same_content(copy.stamp):
+        reading = CopyReading(copy.stamp, None, recorded=last.recorded)  # Without a checksum, nothing reads it.
+    if reading is None:
+        return None
+    reading = replace(reading, recorded=checksums or reading.recorded, named_in=cluster, lost_by=None)
+    return reading if reading != last else None
 
 
 def _inspect(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import Annotated, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -17,6 +17,9 @@ from agent.copies.wire import CopyState, FailureCause, Outcome
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
 OUTSIDE = "is behind a link that leads out of the store"
+
+Loss = Literal["change", "records"]
+"""A file loses its object by a `change` of that object, or with the `records`: by a restore, or by a forced join."""
 
 
 class FileStamp(NamedTuple):
@@ -64,6 +67,22 @@ class CopyReading(Struct, frozen=True):
     failure: ReadFailure | None = None
     recorded: frozenset[Checksum] = frozenset()
     """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""
+    named_in: str | None = None
+    """The id of the cluster in whose records this head has last seen the file, with this content."""
+    lost_by: Loss | None = None
+    """How it has lost its last object. An upload that this head has only found counts as lost with the records."""
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the file was read. Otherwise this only notes that an object has named it."""
+        return self.checksum is not None or self.failure is not None
+
+    @property
+    def was_named(self) -> bool:
+        """Whether an object had the file with this content."""
+        if self.recorded:
+            return not self.recorded.isdisjoint(self.checksums.values())
+        return self.named_in is not None
 
     @property
     def checksums(self) -> dict[str, Checksum]:
@@ -146,7 +165,7 @@ def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | Non
     if found is None:
         copy = Copy(file, CopyState.MISSING)
     elif found.stamp is not None:
-        if last is not None and not last.stamp.has_same_content(found.stamp):
+        if last is not None and not (last.is_read and last.stamp.has_same_content(found.stamp)):
             last = None
         copy = _judge_regular_file(Copy(file, CopyState.UNREAD, found, last), found.stamp)
     elif file.checksums:

@@ -20,7 +20,7 @@ from typing_extensions import override
 from agent.base.clock import Clock
 from agent.base.errors import Conflict, Unavailable
 from agent.base.state_file import PersistentState
-from agent.base.text.advice import Command, Message, ctl, systemctl
+from agent.base.text.advice import Command, Message, Text, ctl, systemctl
 from agent.config import Config, LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import ObjectSource
@@ -28,6 +28,7 @@ from agent.files.objects.filename_fields import describes_file, possible_paths
 from agent.files.objects.links import find_links_without_file, has_file, hold_reason, targets_of
 from agent.files.references.roots.released_names import find_certain_names
 from agent.files.remembered_names import RememberedNames, release_names
+from agent.files.retention import explain_released
 from agent.files.unused_rules import effective_min_age
 from agent.records.file_references import find_references
 from agent.records.record import Kind
@@ -197,12 +198,16 @@ class PlatformObjects(ObjectSource):
         return (await self._read())[1] if self._live.config.files.platform_url else set()
 
     @override
-    async def list_released(self) -> dict[str, str]:
+    async def list_released(self) -> dict[str, Text]:
         if not self._live.config.files.platform_url:
             return {}
-        reason = "an object of the platform referred to it less than files.min_age ago"
         state = await self._state.load()
-        return dict.fromkeys(state.released, reason) | state.held
+        cause = "an object of the platform referred to it"
+        return {**explain_released(state.released, cause, self._clock, self._min_age), **state.held}
+
+    @property
+    def _min_age(self) -> float:
+        return effective_min_age(self._live.config.files.min_age, has_reliable_leases=self._has_reliable_leases())
 
     @override
     async def list_objects(self, *, cached: bool = False) -> Sequence[PlatformObject]:
@@ -252,8 +257,7 @@ class PlatformObjects(ObjectSource):
         objects = await self._fetch()
         self._last_answer = await asyncio.to_thread(msgspec.json.encode, objects)
         answer = await self._summarize(objects)
-        min_age = effective_min_age(files.min_age, has_reliable_leases=self._has_reliable_leases())
-        after = update_state(before, answer, files.platform_url, self._clock.monotonic(), min_age)
+        after = update_state(before, answer, files.platform_url, self._clock.monotonic(), self._min_age)
         await self._save_state(after)
         if not after.names <= before.names:
             for callback in self._new_name_callbacks:

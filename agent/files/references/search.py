@@ -16,6 +16,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph, Mark, Marks, Source
 from agent.files.references.roots.fields import ObjectKey, key_of
 from agent.files.references.roots.host_files import HostReferences
+from agent.files.references.store_owner import StoreOwner
 from agent.files.unused_rules import UntracedFiles
 from agent.files.wire import UnaskedHead, UnreadText
 
@@ -46,6 +47,7 @@ class ReferenceSearch:
     """Those of them that are unread menus."""
     menu_stamp: Hashable = None
     """See `HostTexts.take_stamp`."""
+    store_owner: StoreOwner = StoreOwner.SITE
 
     @cached_property
     def nameless(self) -> UntracedFiles:

@@ -25,6 +25,7 @@ from agent.files.paths import escape_non_utf8, is_within, unescape_non_utf8
 from agent.files.references.match.store_index import iter_parents, parent_of
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
+from agent.files.references.store_owner import StoreOwner
 from agent.files.unused.denied_files import DeniedFile, add_up_trees
 from agent.files.unused.exposed_files import LATER_FILES, add_undo, list_exposed, warn_of_exposed
 from agent.files.unused.finder import UnusedFileFinder, explain_protection
@@ -129,7 +130,8 @@ class AccessAdviser:
             "The next command changes the group and the mode of every directory there permanently. "
             "`files restore` does not undo that, which matters for a root file system."
         )
-        sentences.append(f"{LATER_FILES}.")
+        if named.references.store_owner is StoreOwner.AGENT:
+            sentences.append(f"{LATER_FILES}.")
         needs_force = await asyncio.to_thread(named.explain_suspicion, removable)
         sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
         grant, undo = await self._store.access_commands(tops)
@@ -202,7 +204,8 @@ def _describe_denied(
         if file.is_unwritable and path not in folded:
             refusal = Message("{}. Only root can remove it: that directory may have needed files", reason)
             parent = parent_of(path)
-            reason = warn_of_exposed(denial, file.remedy, safe[parent]) if parent in safe else refusal
+            owner = named.references.store_owner
+            reason = warn_of_exposed(denial, file.remedy, safe[parent], owner) if parent in safe else refusal
         name = escape_non_utf8(path)
         row = KeptFile.of(name, file.other_reason or reason, file.stat.allocated, failed=file.other_reason is None)
         rows[name] = replace(row, unwritable=path in folded or UNSET, private=is_private or UNSET)

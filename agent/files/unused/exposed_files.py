@@ -14,6 +14,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph
 from agent.files.references.match.store_index import parent_of
 from agent.files.references.service import References
+from agent.files.references.store_owner import StoreOwner
 
 LATER_FILES = "While it is writable, a cleanup may also remove any file that is put there later, such as a new image"
 
@@ -26,8 +27,10 @@ async def list_exposed(references: References, graph: Graph, directory: str, nam
     return await asyncio.to_thread(lambda: sorted(escape_non_utf8(path) for path in others if path not in protected))
 
 
-def warn_of_exposed(denial: Denial, remedy: Text, exposed: Sequence[str] | None) -> Text:
+def warn_of_exposed(denial: Denial, remedy: Text, exposed: Sequence[str] | None, owner: StoreOwner) -> Text:
     """Return the remedy for a closed directory, with its cost before its command. None: the files are not known."""
+    if owner is not StoreOwner.AGENT:  # No cleanup takes the site's files, whatever the mode of their directory.
+        return remedy if denial.undo is None else add_undo(remedy, denial.undo)
     warning = LATER_FILES
     if exposed is None or exposed:
         others = _name_others(exposed)
@@ -56,7 +59,9 @@ async def explain_obstacle(references: References, filename: str, obstacle: Obst
     if obstacle.denial is None or obstacle.denial.kind is not DenialKind.DIRECTORY:
         return obstacle.text
     exposed = None
+    owner = StoreOwner.AGENT
     with suppress(Unavailable):
         search = await references.search()
+        owner = search.store_owner
         exposed = await list_exposed(references, search.graph, parent_of(filename), [filename])
-    return warn_of_exposed(obstacle.denial, obstacle.text, exposed)
+    return warn_of_exposed(obstacle.denial, obstacle.text, exposed, owner)

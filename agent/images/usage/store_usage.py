@@ -54,7 +54,8 @@ class StoreUsageMeter:
         booted = Share(len(booted_files), booted_bytes)
         image_bytes = await asyncio.to_thread(removable.freed_by, removable.files)
         unused_images = Share(len(removable.files), image_bytes)
-        unused_files = Share(len(result.unused), sum(file.stored_file.size for file in result.unused))
+        unused = [*(file.stored_file for file in result.unused), *(result.unmanaged_unused or ())]
+        unused_files = Share(len(unused), sum(file.size for file in unused))
         # The shares are measured at different moments, so a remainder can be negative.
         kept = Share(
             max(0, result.scanned - booted.files - unused_images.files - unused_files.files),

@@ -61,7 +61,7 @@ async def check_agent():
     config = configure(Path("/mnt/head"))
     config.write_text(config.read_text().replace("/mnt/head/store", f"{STORE}\nscan_also = /mnt/tftp, {DATA}/tftp"))
     with ready(config) as agent:
-        assert [file["filename"] for file in await agent.data("GET", "/head/files/unused")] == ["old.img"]
+        assert await agent.unneeded() == {"old.img"}
 
 
 @contextmanager

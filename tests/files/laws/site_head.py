@@ -9,8 +9,12 @@ import os
 import re
 from posixpath import dirname, relpath
 
+import pytest
+
+from agent.copies.local.record_history import RecordHistory
 from agent.peers.event_loop import EventLoop
 from tests.files.laws.sites import CMDLINE, MENU, MIRROR, REPOSITORY, ROOT, STORE, Site
+from tests.files.unused.ownership_site import delete, give_store_to_site, register
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.store_files import BINARY, put, put_system
@@ -18,13 +22,16 @@ from tests.support.waiting import eventually
 
 _JUNK = "zz.qcow2"
 """No word leads to it. So an agent that keeps everything fails."""
+OWNERS = ("agent", pytest.param("site", marks=pytest.mark.release))
+"""Each law of the search holds in both kinds of store."""
 _BULK = {MIRROR: f"{MIRROR}/Packages", ROOT: f"{ROOT}/usr/lib"}
 
 
 class SiteHead:
     """Its methods block, because Hypothesis runs no coroutines."""
 
-    def __init__(self, head, run, restart):
+    def __init__(self, head, run, restart, *, adopts):
+        self._adopts = adopts
         self.restart = restart
         self._head = head
         self._run = run
@@ -70,9 +77,9 @@ class SiteHead:
             image = {"name": f"ballast{number}", "content": {"filename": f"ballast{number}.bin"}}
             self._run(self._head.data("POST", "/images", image))
 
-    def clean_up(self):
+    def clean_up(self, query=""):
         """Return the files of the site that a cleanup takes, and restore them."""
-        status, answer = self._run(self._head.ask("DELETE", "/head/files/unused"))
+        status, answer = self._run(self._head.ask("DELETE", f"/head/files/unused{query}"))
         if status != 200:
             assert (status, answer["code"]) in ((409, "suspicious"), (503, "references-unknown"))
             return set()
@@ -128,6 +135,21 @@ class SiteHead:
         self._site = site
         self._contents = contents
         self._run(self._replace_objects(site))
+        if self._adopts:
+            self._run(self._adopt([*site.files, _JUNK]))
+
+    def register_and_delete(self, files):
+        """Let an image have each of these files for a while."""
+        for number, file in enumerate(files):
+            self._run(register(self._head, f"former{number}", file, with_checksum=bool(number % 2)))
+        self._run(delete(self._head, *(f"former{number}" for number in range(len(files)))))
+
+    async def _adopt(self, files):
+        """Make these files managed. Real objects would leave releases, which keep the files while the clock stands."""
+        checker = self._head.agent.copies.own._checker
+        copies = await self._head.agent.copies.own.inspect(files)
+        await checker.follow_records(copies, RecordHistory(self._head.members().cluster, ()))
+        await checker.save()
 
     def _spell(self, site, place):
         return [word.prefix.replace(STORE, str(self.store)) + word.path for word in site.words_in(place)]
@@ -171,9 +193,14 @@ def _remove(path):
 
 
 @contextlib.contextmanager
-def site_head(directory):
-    """Run an agent without periodic work, so that only the test starts a search."""
+def site_head(directory, owner="agent", *, adopts=True):
+    """Run an agent without periodic work, so that only the test starts a search.
+
+    If the `owner` of the store is the site, all files are managed, provided that the head `adopts` them.
+    """
     head = LocalHead(directory, clock=StillClock())
+    if owner == "site":
+        give_store_to_site(head)
 
     async def serve(ready, done):
         async with head.built(), head.serving(tasks=[]):
@@ -200,4 +227,4 @@ def site_head(directory):
             stack.enter_context(serving(runner.get_loop()))
 
         restart()
-        yield SiteHead(head, runner.get_loop().run_until_complete, restart)
+        yield SiteHead(head, runner.get_loop().run_until_complete, restart, adopts=adopts and owner == "site")

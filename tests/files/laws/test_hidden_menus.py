@@ -13,7 +13,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.config.system_files import AGENT_USER
-from tests.files.laws.site_head import site_head
+from tests.files.laws.site_head import OWNERS, site_head
 from tests.files.laws.sites import HEAD, MENU, Site, Word, paths, sites, words
 from tests.files.laws.test_laws import SITES, tries
 from tests.support.machine.disk_faults import covered
@@ -95,7 +95,8 @@ def sites_with_menu(draw):
     return site.plus(words=[draw(naming), draw(words(site, file, image)), draw(words(site, MENU))]), file
 
 
-def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path):
+@pytest.mark.parametrize("owner", OWNERS)
+def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path, owner):
     """The agent is no fixture, because the threads of a restarted one must end with the test."""
 
     @tries(5)
@@ -114,7 +115,7 @@ def test_6_a_cleanup_beside_a_hidden_menu_takes_no_further_file(tmp_path):
                     head.restart()
                 assert head.clean_up() <= expected, way
 
-    with bound_by_modes(), site_head(tmp_path) as head:
+    with bound_by_modes(), site_head(tmp_path, owner) as head:
         (head.menu.parents[3] / "proc").symlink_to("/proc")
         head.add_ballast()
         check()

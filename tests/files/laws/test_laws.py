@@ -15,7 +15,7 @@ from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from tests.files.laws.oracle import find_needed
-from tests.files.laws.site_head import site_head
+from tests.files.laws.site_head import OWNERS, site_head
 from tests.files.laws.sites import (
     CMDLINE,
     FIELDS,
@@ -65,11 +65,11 @@ PLAIN = with_script("site/post/gpu.sh", "site/post/gpu.sh")
 ALIASED = with_script("site/post/gpu.sh", "pub/post/gpu.sh")
 
 
-@pytest.fixture(scope="module")
-def head(tmp_path_factory):
+@pytest.fixture(scope="module", params=OWNERS)
+def head(tmp_path_factory, request):
     """The wall clock is ahead of the file system's, because the agent caches no text that has just changed."""
     real_time = time.time
-    with pytest.MonkeyPatch.context() as patch, site_head(tmp_path_factory.mktemp("laws")) as running:
+    with pytest.MonkeyPatch.context() as patch, site_head(tmp_path_factory.mktemp("laws"), request.param) as running:
         patch.setattr(time, "time", lambda: real_time() + 10)
         running.reset()
         yield running
@@ -106,7 +106,8 @@ def test_1_holds_for_the_texts_of_an_object_that_was_just_deleted(head, site, wa
     head.show(site)
     if was_searched:
         head.search()
-    head.show(replace(site, words=tuple(word for word in site.words if word.place not in FIELDS)))
+    gone = FIELDS if was_searched else (CMDLINE, REPOSITORY)  # A menu that no search has seen leaves no trace.
+    head.show(replace(site, words=tuple(word for word in site.words if word.place not in gone)))
     assert not head.search() & find_needed(site)
 
 

@@ -208,7 +208,7 @@ async def test_overruling_bypasses_no_other_guard() -> None:
         "literal.iso": "an object refers to it",
         "kept.iso": "matches `kept.iso` of files.keep",
         "young.iso": "is only 0 s old",
-        "dropped.iso": "a text file named it less than files.min_age ago",
+        "dropped.iso": "a text file named it",
     }
 
 

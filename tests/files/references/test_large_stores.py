@@ -82,11 +82,11 @@ async def test_the_status_reads_only_the_links_that_boot_configurations_need(sit
     assert site.store.link_readings == 1
 
 
-async def test_a_removal_by_name_opens_no_other_file_and_keeps_the_totals(site):
+async def test_a_removal_by_name_opens_no_other_file_and_counts_the_others_on(site):
     await site.unused()
     site.store.opened.clear()
     await site.service.remove({"a"}, force=True)
-    assert (site.store.opened, site.service.totals.unused) == (["a"], 3)
+    assert (site.store.opened, site.service.totals.unused) == (["a"], 2)
     assert "a" not in site.store.files
 
 

@@ -57,12 +57,13 @@ async def test_a_kept_text_is_no_object_and_an_empty_store_needs_no_word(head):
 
 
 @pytest.mark.release
-async def test_boot_loaders_need_keep_if_the_store_is_the_tftp_root(head):
+async def test_in_a_tftp_root_no_cleanup_is_promised(head):
     await head.add_image("one")
-    assert "boot loaders" not in await screen(head, "unused")
+    assert "no cleanup takes" not in await screen(head, "unused")
     head.set("files", scan_also=(str(head.store),))
-    for words in (*LISTS, ("rm", "--dry-run")):
-        assert "boot loaders" in await screen(head, *words)
+    assert (await head.answer("GET", "/head/files/unused"))["meta"]["caveats"]["is_tftp_root"]
+    for words in (("unused",), ("rm", "--dry-run")):
+        assert "no cleanup takes" in await screen(head, *words)
 
 
 @pytest.mark.release

@@ -28,6 +28,7 @@ async def test_only_unreferenced_files_are_removed(setup: FilesSetup, store: Mem
     found = await setup.service.find_unused()
     assert [item.stored_file.filename for item in found.unused] == ["unused"]
     nothing = {"took": 0.0, "kept": [], "kept_total": 0, "skipped": [], "unmatched_keep": []}
+    nothing |= {"unmanaged": {"files": 0, "bytes": 0, "largest": []}}
     assert found.meta == {"files": 1, "bytes": BLOCK, "scanned": 4, **nothing}
     removal = await setup.service.remove()
     assert [row.filename for row in removal.removed] == ["unused"]

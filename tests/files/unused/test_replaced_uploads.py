@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import secrets
 import time
@@ -23,18 +24,20 @@ def name_upload(name, field="content"):
     return upload_name(name, field, secrets.token_hex(NONCE_BYTES), Checksum("sha256", secrets.token_hex(32)))
 
 
-def upload(site, name, days_ago, field="content"):
+async def upload(site, name, days_ago, field="content"):
     """Write a file as an upload of that age. Returns the value for the object's field."""
     filename = name_upload(name, field)
     site.write(filename)
     mtime = time.time_ns() - int(days_ago * DAY * 10**9)
     os.utime(site.store / filename, ns=(mtime, mtime))
+    checksum = Checksum("sha256", hashlib.sha256((site.store / filename).read_bytes()).hexdigest())
+    await site.agent.copies.own.remember(filename, (site.store / filename).stat(), checksum)
     return {"filename": filename, "mtime": format_timestamp(mtime)}
 
 
-def build_for_a_week(site, name="nightly", field="content"):
+async def build_for_a_week(site, name="nightly", field="content"):
     """Returns the seven builds, the oldest first."""
-    return [upload(site, name, days_ago, field) for days_ago in range(7, 0, -1)]
+    return [await upload(site, name, days_ago, field) for days_ago in range(7, 0, -1)]
 
 
 async def refusal(site, filenames=None, **flags):
@@ -52,29 +55,29 @@ async def site(tmp_path):
 
 
 async def test_the_former_builds_of_an_image_go_without_force(site):
-    *former, current = build_for_a_week(site)
+    *former, current = await build_for_a_week(site)
     await site.add_image("nightly", content=current)
     removal = await site.files.remove()
     assert {file.filename for file in removal.removed} == {build["filename"] for build in former}
 
 
 async def test_the_newer_builds_count_if_the_database_is_stale(site):
-    builds = build_for_a_week(site)
+    builds = await build_for_a_week(site)
     await site.add_image("nightly", content=builds[2])
     os.utime(site.store / builds[2]["filename"])  # Another head still had the old build, and this one has fetched it.
     assert (await refusal(site)).startswith("4 of 5 files would go, not counting 2 replaced uploads. That is more than")
 
 
 async def test_replaced_uploads_do_not_dilute_the_guard(site):
-    await site.add_image("nightly", content=build_for_a_week(site)[-1])
-    lost = [upload(site, name, 30)["filename"] for name in ("gpu", "nightly-gpu")]
+    await site.add_image("nightly", content=(await build_for_a_week(site))[-1])
+    lost = [(await upload(site, name, 30))["filename"] for name in ("gpu", "nightly-gpu")]
     assert (await refusal(site)).startswith("2 of 3 files")
     assert (await refusal(site, lost)).startswith("2 of 3 files")
 
 
 @pytest.mark.release
 async def test_uploads_count_if_their_successor_is_not_in_this_store(site):
-    current = build_for_a_week(site)[-1]
+    current = (await build_for_a_week(site))[-1]
     await site.add_image("nightly", content=current)
     await site.add_image("login")
     (site.store / current["filename"]).unlink()
@@ -83,7 +86,7 @@ async def test_uploads_count_if_their_successor_is_not_in_this_store(site):
 
 @pytest.mark.release
 async def test_former_uploads_that_the_site_keeps_still_count_as_files_of_the_store(site):
-    await site.add_image("nightly", content=build_for_a_week(site)[-1])
+    await site.add_image("nightly", content=(await build_for_a_week(site))[-1])
     site.set("files", keep=("nightly.*",))
     site.write("old-1.img")
     site.write("old-2.img")
@@ -92,7 +95,7 @@ async def test_former_uploads_that_the_site_keeps_still_count_as_files_of_the_st
 
 @pytest.mark.release
 async def test_they_do_not_dilute_the_removal_of_a_directory(site):
-    await site.add_image("nightly", content=build_for_a_week(site)[-1])
+    await site.add_image("nightly", content=(await build_for_a_week(site))[-1])
     for name in ("old/1.img", "old/2.img"):
         site.write(name)
     assert (await refusal(site, ["old"], recursive=True)).startswith("2 of 3 files")

@@ -113,7 +113,7 @@ async def head(tmp_path):
         async with image_site(tmp_path) as head:
             for name in "abcdef":
                 await head.add_image(name, frozen=True)
-            head.write("old.img")
+            await head.retire("old.img")
             head.tftp = head.directory / "srv/tftp"
             put(head.tftp, "pxelinux.cfg/default", "KERNEL vmlinuz\n")
             yield head

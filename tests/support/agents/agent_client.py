@@ -76,6 +76,11 @@ class AgentClient:
         """The unused files."""
         return {file["filename"] for file in await self.data("GET", "/head/files/unused")}
 
+    async def unneeded(self) -> set[str]:
+        """The files that would go if they were named: the unused ones, and those of the site."""
+        answer = await self.answer("GET", "/head/files/unused")
+        return {file["filename"] for file in (*answer["data"], *answer["meta"]["unmanaged"]["largest"])}
+
     async def know(self, other: AgentClient) -> None:
         """Register another head by hand."""
         shown = (await other.heads())[other.uid]

@@ -96,6 +96,14 @@ class ImageSite(LocalHead):
         body = {"name": name, "content": {"filename": f"{name}.img"}, **fields}
         return (await self.objects[Kind.IMAGE].create(body)).uid
 
+    async def retire(self, filename: str) -> None:
+        """Write the file of an image, and delete the image. A cleanup takes such a file in any store."""
+        self.write(filename)
+        uid = await self.add_image("retired", content={"filename": filename})
+        await self.agent.copies.scrubber.verify_new()
+        await self.data("DELETE", f"/image/{uid}")
+        await self.agent.copies.scrubber.verify_new()
+
     async def add_bootconfig(self, name: str, **fields: Any) -> None:
         """Add a boot configuration."""
         await self.objects[Kind.BOOTCONFIG].create({"name": name, **fields})

@@ -138,7 +138,7 @@ class LocalHead(AgentClient):
         self.listener = listener or socket.create_server((self.address, 0))
         listen = f"{self.address}:{self.listener.getsockname()[1]}"
         super().__init__(configure(directory / f"head{number}", settings, number=number, listen=listen))
-        mode = Mode(owner=os.geteuid(), addresses=addresses, etc=self.directory / "etc")
+        mode = Mode(owner=os.geteuid(), addresses=addresses, etc=self.directory / "etc", own_store=self.store)
         self.live = LiveConfig(load(self.config, {}), mode)
         self.clock = clock or SystemClock()
         self.beats: list[HeartbeatMessage] = []

@@ -19,6 +19,7 @@ from agent.files.references.service import References
 from agent.files.references.texts.other_heads import OtherHeads
 from agent.files.unused.file_service import FileService
 from agent.files.unused.leftovers import LeftoverCleaner
+from agent.files.unused.ownership import KnownFile
 from agent.records.file_references import find_references
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind, Record
@@ -89,7 +90,7 @@ async def no_spares(filenames: object) -> set[str]:
 
 @dataclass
 class FilesSetup:
-    """A file service over a store. `references` means all objects."""
+    """A file service over the agent's own store. `references` means all objects."""
 
     store: FileStore
     references: SetReferences = field(default_factory=SetReferences)
@@ -107,8 +108,11 @@ class FilesSetup:
     refusal: str | None = None
     other_heads: OtherHeads | None = None
     host_files: HostFiles | None = None
+    known: dict[str, KnownFile] = field(default_factory=dict)
+    """What `checksums.json` would show."""
 
     def __post_init__(self) -> None:
+        self.set()
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
         self.all_references = References(
             DISKS,
@@ -131,8 +135,12 @@ class FilesSetup:
             self._is_synchronized,
             no_spares,
             failures=FileFailures(self.store, MemoryState()),
+            list_known=self._list_known,
         )
         self.leftovers = LeftoverCleaner(self.service, self.all_references)
+
+    async def _list_known(self) -> dict[str, KnownFile]:
+        return self.known
 
     async def _is_synchronized(self) -> bool:
         return self.synchronized
@@ -145,9 +153,10 @@ class FilesSetup:
         self.clock.move(seconds)
 
     def set(self, **keys: Any) -> None:
-        """Change keys of [files]."""
+        """Change keys of [files]. The store stays the agent's."""
         config = self.live.config
         self.live.config = replace(config, files=replace(config.files, **keys))
+        self.live.mode = replace(self.live.mode, own_store=self.live.config.files.root)
 
     async def unused(self) -> list[str]:
         """Return the names of the unused files."""

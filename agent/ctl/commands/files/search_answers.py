@@ -36,7 +36,8 @@ class RemovalAnswer:
 
 def select_details(raw_meta: Mapping[str, object], *names: str) -> dict[str, object]:
     """Return these fields and what the search could not know, unless empty. An agent before 0.5.0 has none."""
-    return {name: raw_meta[name] for name in (*names, "caveats", "unread", "blockers", "unasked") if raw_meta.get(name)}
+    names = (*names, "unmanaged", "caveats", "unread", "blockers", "unasked")
+    return {name: raw_meta[name] for name in names if raw_meta.get(name)}
 
 
 def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> RemovalAnswer:
@@ -55,6 +56,8 @@ def merge_parts(parts: Sequence[RemovalReply], dry_run: RemovalReply) -> Removal
         "unwritable": _concatenate([dry_run], "unwritable"),
         "access": _concatenate([dry_run], "access"),
     }
+    if "unmanaged" in dry_run.raw_meta:
+        kept["unmanaged"] = dry_run.raw_meta["unmanaged"]
     if kept["access"]:  # The command covers directories for which a part would advise their own.
         kept |= {"skipped": dry_run.raw_meta["skipped"]} | select_details(
             dry_run.raw_meta, "overruled", "overruled_total"

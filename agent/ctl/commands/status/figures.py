@@ -92,6 +92,8 @@ def format_store(store: StoreLine | None, *, with_age: bool = False) -> str | No
         files = format_count(scan.files, "file")
         when = f"scan {format_span(scan.ago)} ago" if with_age else "last scan"
         text += f"; {when}: {files}, {scan.unused} unused ({format_bytes(scan.unused_bytes)})"
+        if scan.unmanaged:
+            text += f", {scan.unmanaged} of the site without a reference ({format_bytes(scan.unmanaged_bytes)})"
     return text
 
 

@@ -8,7 +8,7 @@ from math import inf
 
 from agent.base.clock import Clock
 from agent.base.errors import Unavailable
-from agent.base.text.advice import Message, moment
+from agent.base.text.advice import Message, Text, moment
 from agent.base.text.formatting import rfc3339
 from agent.config import FilesConfig, LiveConfig
 from agent.files.clock_jumps import STEADY_TIME, ClockJumpDetector
@@ -16,6 +16,7 @@ from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.objects.links import hold_reason
 from agent.files.references.roots import released_names
 from agent.files.references.roots.released_names import ReleasedNames
+from agent.files.retention import merge_reasons
 from agent.files.unused_rules import effective_min_age
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import ETCD, RecordStore
@@ -47,7 +48,7 @@ class RecordObjects:
         """Return the names in all images, boot configurations and repositories."""
         return await self._store.list_references()
 
-    async def list_released(self) -> dict[str, str]:
+    async def list_released(self) -> dict[str, Text]:
         """Return the names that objects had a short time ago or before a restore, or may get by a failed write.
 
         Raises Unavailable if a backup replaced a database whose names could not be read.
@@ -64,10 +65,12 @@ class RecordObjects:
         longest = files
         if self._store.backend == ETCD:
             longest, self._unexpired = await released_names.agree_on_periods(self._store, now, files), unexpired
-        needed = kept | {one for one in releases if not released_names.is_expired(one, now, longest, steady_for)}
+        needed = kept.keys() | {one for one in releases if not released_names.is_expired(one, now, longest, steady_for)}
         await released_names.delete_expired(self._store, now, self._live.config.files, steady_for, held, needed)
-        reason = "a boot configuration named its object less than files.min_age ago"
-        names = {name: reason for release in kept for name in release.names}
+        reasons: list[dict[str, Text]] = [dict.fromkeys(self._store.unsettled_references, _UNSETTLED)]
+        for release, last_use in kept.items():
+            reason = released_names.retention_reason(last_use, now, files, "a boot configuration named its object")
+            reasons.append(dict.fromkeys(release.names, reason))
         for release in unexpired:
             if release.everything:
                 until = rfc3339(released_names.expiry_time(release, now, files))
@@ -80,10 +83,10 @@ class RecordObjects:
                     ),
                     code=REFERENCES_UNKNOWN,
                 )
-            names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
+            reasons.append(dict.fromkeys(release.names, released_names.retention_reason(release, now, files)))
         for release, link in held.items():
-            names |= dict.fromkeys((*release.names, link.path), hold_reason(link))
-        return dict.fromkeys(self._store.unsettled_references, _UNSETTLED) | names
+            reasons.append(dict.fromkeys((*release.names, link.path), hold_reason(link)))
+        return merge_reasons(reasons)
 
     async def list_objects(self, *, cached: bool = False) -> list[Record]:
         """Return all images, boot configurations and repositories."""

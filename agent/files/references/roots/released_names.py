@@ -23,9 +23,10 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from agent.base.errors import AgentError
-from agent.base.text.formatting import rfc3339
+from agent.base.text.advice import Text
 from agent.config import FilesConfig
 from agent.files.objects.links import NOUNS, Link, find_links_without_file
+from agent.files.retention import kept_until
 from agent.files.unused_rules import MIN_AGE_WITHOUT_LEASES
 from agent.records.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
 from agent.records.record import OBJECT_KINDS, Kind, Record
@@ -124,10 +125,16 @@ async def find_held(store: RecordStore, releases: Sequence[ReleasedNames]) -> di
     }
 
 
-def find_formerly_held(releases: Sequence[ReleasedNames], unexpired: Sequence[ReleasedNames]) -> set[ReleasedNames]:
-    """Return the releases of objects that a boot configuration named a short time ago. Nodes may still boot them."""
-    named = {name for release in unexpired if release.kind == Kind.BOOTCONFIG for name in release.names}
-    return {release for release in releases if release.kind in NOUNS and release.uid in named}
+def find_formerly_held(
+    releases: Sequence[ReleasedNames], unexpired: Sequence[ReleasedNames]
+) -> dict[ReleasedNames, ReleasedNames]:
+    """Return the releases of objects that a boot configuration named a short time ago, each with the last of those.
+
+    Nodes may still boot them.
+    """
+    of_bootconfigs = sorted((one for one in unexpired if one.kind == Kind.BOOTCONFIG), key=lambda one: one.at)
+    named = {name: release for release in of_bootconfigs for name in release.names}
+    return {release: named[release.uid] for release in releases if release.kind in NOUNS and release.uid in named}
 
 
 def expiry_time(release: ReleasedNames, now: datetime, files: FilesConfig) -> datetime:
@@ -150,17 +157,17 @@ def _period(release: ReleasedNames, files: FilesConfig) -> float:
     return files.min_age if release.why == "change" else files.trash_ttl
 
 
-def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig) -> str:
-    """Return why a file with one of the names is still needed."""
-    until = rfc3339(expiry_time(release, now, files))
-    if is_expired(release, now, files):
-        until = "the clock is known to be right"
+def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig, cause: str = "") -> Text:
+    """Return why a file with one of the names is still needed. With `cause`, it only stays as long as those."""
     if release.why == "change":
-        return f"{release.kind} {release.name or release.uid} referred to it. It is kept until {until} (files.min_age)"
-    return (
-        f"an object referred to it before backup {release.name} was restored. "
-        f"It is kept until {until} (files.trash_ttl)"
-    )
+        cause = cause or f"{release.kind} {release.name or release.uid} referred to it"
+        key = "files.min_age"
+    else:
+        cause = f"an object referred to it before backup {release.name} was restored"
+        key = "files.trash_ttl"
+    if is_expired(release, now, files):
+        return f"{cause}. It is kept until the clock is known to be right ({key})"
+    return kept_until(cause, expiry_time(release, now, files), key)
 
 
 async def agree_on_periods(store: RecordStore, now: datetime, files: FilesConfig) -> FilesConfig:

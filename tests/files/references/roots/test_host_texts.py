@@ -40,7 +40,7 @@ async def head(tmp_path):
 
 
 async def list_kept(head):
-    return FILES - await head.unused()
+    return FILES - await head.unneeded()
 
 
 def make_reader(top, scan_also=TFTP_ROOTS, timeout=30):
@@ -187,7 +187,7 @@ async def test_the_menus_of_a_store_that_is_the_tftp_root_count(head, menu):
     put(head.store, "notes.txt", GPU)
     if menu == "menus/compute":
         (head.store / "boot.ipxe").symlink_to(menu)
-    assert await head.unused() == {"el8/vmlinuz", "gpu.img", "notes.txt"}
+    assert await head.unneeded() == {"el8/vmlinuz", "gpu.img", "notes.txt"}
 
 
 @pytest.mark.release

@@ -44,7 +44,7 @@ RETIRED = {
 async def test_manuals_and_lists_of_checksums_keep_nothing(head, mount, link):  # noqa: F811
     mount(_HELPERS + _MANUAL + link)
     listing = await head.answer("GET", "/head/files/unused")
-    assert {file["filename"] for file in listing["data"]} == {"old.img", "live.img", "images/el8.img", "debs/bash.deb"}
+    assert await head.unneeded() == {"old.img", "live.img", "images/el8.img", "debs/bash.deb"}
     assert "unread" not in listing["meta"]
 
 

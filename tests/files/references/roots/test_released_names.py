@@ -121,8 +121,8 @@ async def test_if_the_file_of_a_missing_image_is_not_known_all_images_stay() -> 
 def test_a_release_stays_while_a_boot_configuration_named_its_image_a_short_time_ago() -> None:
     deleted = ReleasedNames(NOW, "change", "image", A, "rocky", ("root",))
     changed = ReleasedNames(NOW, "change", "bootconfig", "b" * 32, "boot", (A,))
-    assert find_formerly_held([deleted, changed], [changed]) == {deleted}
-    assert find_formerly_held([deleted, changed], []) == set()
+    assert find_formerly_held([deleted, changed], [changed]) == {deleted: changed}
+    assert find_formerly_held([deleted, changed], []) == {}
 
 
 def test_other_records_release_nothing() -> None:

@@ -79,7 +79,7 @@ def mount(head):  # noqa: F811
 )
 async def test_a_menu_on_a_mount_keeps_its_files(head, mount, script):  # noqa: F811
     mount(script)
-    unused = await head.unused()
+    unused = await head.unneeded()
     assert unused - ({"live"} if "binary live;" in script else set()) == {"old.img"}
 
 
@@ -121,7 +121,7 @@ async def test_the_settings_of_tools_are_no_menus_and_mark_no_tree(head, mount):
     mount("""serve; own home; for name in setup ansible pyvenv tox; do private home/$name/$name.cfg; done
         text home/setup/notes http://head/old.img
         text home/net/main.cfg; text home/net/racks "$LIVE"; private home/net/ansible.cfg""")
-    assert await head.unused() == {"old.img"}
+    assert await head.unneeded() == {"old.img"}
     await assert_goes_on(head)
 
 
@@ -210,7 +210,7 @@ async def test_what_a_linked_medium_names_crowds_out_nothing_that_the_site_names
     script = """medium el9; ln -s $STORE/el9 $TOP/srv/tftp
         text $TOP/srv/tftp/hosts/n1 'chain http://head/profiles/gpu'; host_menu profiles/gpu"""
     mount(_HOST_MENU + script)
-    assert await head.unused() == {"old.img"}
+    assert await head.unneeded() == {"old.img"}
 
 
 @pytest.mark.release
@@ -229,14 +229,14 @@ async def test_a_large_mount_leaves_room_for_the_menus_of_a_linked_medium(head, 
     script = f"""medium el9; own ds; ln -s $STORE/{{el9/EFI,ds}} $TOP/srv/tftp
         cd ds; seq {MAX_ENTRIES + 1} | xargs touch"""
     mount("binary $TOP/dvd/EFI/BOOT/BOOTX64.EFI; " + _DVD + script)
-    assert await head.unused() == {"old.img"}
+    assert await head.unneeded() == {"old.img"}
 
 
 @pytest.mark.release
 @pytest.mark.programs("mksquashfs")
 async def test_a_medium_to_which_no_link_leads_is_not_entered(head, mount):  # noqa: F811
     mount(_DVD + "medium el9; serve")
-    assert await head.unused() == {"old.img", "live.img"}
+    assert await head.unneeded() == {"old.img", "live.img"}
 
 
 @pytest.mark.release

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import tracemalloc
+from datetime import timedelta
 
 import pytest
 
 from agent.base.errors import Unavailable
+from agent.base.text.formatting import rfc3339
 from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_SCRIPT_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
 from agent.files.references.walk import MAX_DEPTH
@@ -130,7 +132,8 @@ async def test_a_dropped_name_counts_for_min_age_also_after_a_restart(store: Mem
     assert await setup.unused() == []
     store.put("kernel", b"initrd other")
     setup = start(setup)
-    assert await setup.kept() == {"unused": "a text file named it less than files.min_age ago"}
+    end = rfc3339(setup.clock.now() + timedelta(seconds=HOUR))
+    assert await setup.kept() == {"unused": f"a text file named it. It is kept until {end} (files.min_age)"}
     await setup.wait(HOUR - 1)
     setup = start(setup)
     assert await setup.unused() == []

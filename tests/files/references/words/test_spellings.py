@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import gzip
 from dataclasses import dataclass, field
+from datetime import timedelta
 
 import msgspec
 import pytest
@@ -12,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from typing_extensions import override
 
+from agent.base.text.formatting import rfc3339
 from agent.files.references.words.scanner import scan_field
 from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
@@ -191,7 +193,8 @@ async def test_a_doubt_counts_for_min_age_and_brings_a_file_back_from_the_trash(
     assert "unused" in store.files
     await setup.wait(7200)
     store.put("kernel", b"initrd other")
-    assert await setup.kept() == {"unused": "a text file named it less than files.min_age ago"}
+    end = rfc3339(setup.clock.now() + timedelta(hours=1))
+    assert await setup.kept() == {"unused": f"a text file named it. It is kept until {end} (files.min_age)"}
     await setup.wait(3600)
     assert await setup.unused() == ["unused"]
 

@@ -1,0 +1,41 @@
+"""Tells from the readings in `checksums.json` which files objects had, and how each file has lost its object."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from agent.copies.local.checker import CopyChecker
+from agent.copies.local.copy_state import CopyReading
+from agent.copies.local.record_history import RecordHistory
+from agent.files.references.roots.released_names import list_releases
+from agent.files.unused.ownership import KnownFile
+from agent.records.record_store import RecordStore
+from agent.tls.cluster_members import ClusterMembers
+
+
+class KnownFiles:
+    """Methods raise Unavailable if the records cannot be read."""
+
+    def __init__(self, records: RecordStore, checker: CopyChecker, members: Callable[[], ClusterMembers]) -> None:
+        self._records = records
+        self._checker = checker
+        self._members = members
+
+    async def read_history(self) -> RecordHistory:
+        """Return the history. Call this after reading the objects, so that it explains each one that is gone."""
+        return RecordHistory(self._members().cluster, await list_releases(self._records))
+
+    async def list_files(self) -> dict[str, KnownFile]:
+        """Return the files. The result holds only for those that no object names, also before the scrubber has run."""
+        history = await self.read_history()
+        return await asyncio.to_thread(_describe, await self._checker.list_readings(), history)
+
+
+def _describe(readings: Mapping[str, CopyReading], history: RecordHistory) -> dict[str, KnownFile]:
+    known = {}
+    for name, reading in readings.items():
+        stamp = reading.stamp
+        version = (stamp.inode, stamp.size, stamp.mtime) if reading.was_named else None
+        known[name] = KnownFile(version, is_orphan=history.find_loss(name, reading) == "records")
+    return known

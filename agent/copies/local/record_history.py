@@ -1,0 +1,39 @@
+"""Decides how a file has lost its last object. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+
+from agent.copies.local.copy_state import CopyReading, Loss
+from agent.files.objects.filename_fields import possible_paths
+from agent.files.references.roots.released_names import ReleasedNames
+
+
+class RecordHistory:
+    """What the records show about their past. Releases expire, so a reading stores what follows from them."""
+
+    def __init__(self, cluster: str, releases: Sequence[ReleasedNames]) -> None:
+        self.cluster = cluster
+        self._releases = releases
+
+    def find_loss(self, filename: str, reading: CopyReading) -> Loss | None:
+        """Return how a file that no object names has lost its object. None if it may have had none yet."""
+        if reading.lost_by:
+            return reading.lost_by
+        if reading.named_in not in (None, self.cluster):
+            return "records"
+        releases = [self._newest[path] for path in possible_paths(filename) if path in self._newest]
+        newest = max([*releases, *self._of_everything], key=lambda release: release.at, default=None)
+        if newest:
+            return "records" if newest.why == "restore" else "change"
+        return "change" if reading.named_in else None  # The release has expired while this head was off.
+
+    @cached_property
+    def _newest(self) -> dict[str, ReleasedNames]:
+        in_order = sorted(self._releases, key=lambda release: release.at)
+        return {name: release for release in in_order for name in release.names}
+
+    @cached_property
+    def _of_everything(self) -> list[ReleasedNames]:
+        return [release for release in self._releases if release.everything]

@@ -1,0 +1,48 @@
+"""Shows the site's files that no cleanup takes. They are never rows of a table: a script may remove those by name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.formatting import format_bytes
+from agent.ctl.display.blocks import Diagnostic, Line, Verbatim
+from agent.ctl.display.formats import format_count
+from agent.files.wire import UnmanagedFiles, UnusedMeta
+
+_MAX_LISTED = 20
+
+
+def find_unmanaged(meta: UnusedMeta) -> UnmanagedFiles | None:
+    """Return the site's files, if there are any."""
+    unmanaged = meta.get("unmanaged")
+    return unmanaged if unmanaged and unmanaged["files"] else None
+
+
+def format_unmanaged(meta: UnusedMeta, *, has_quorum: bool) -> Iterator[Line]:
+    """Render the section of `files unused`: the largest files, and the command that removes one."""
+    unmanaged = find_unmanaged(meta)
+    if unmanaged is None:
+        return
+    yield Diagnostic(f"{_summarize(unmanaged)} The agent finds no reference, but nodes may need them:")
+    shown = unmanaged["largest"][:_MAX_LISTED]
+    for file in shown:
+        yield Diagnostic(Verbatim(f"  {file.filename}, {format_bytes(file.size)}"))
+    if more := unmanaged["files"] - len(shown):
+        yield Diagnostic(Message("  and {} more. To see their directories: {}", more, ctl("files", "usage", ".")))
+    if has_quorum:
+        caveats = meta.get("caveats")
+        options = ["--force"] if caveats and caveats.no_objects else []
+        removal = ctl("files", "rm", *options, *operands(shown[0].filename))
+        yield Diagnostic(Message("If you know that no node needs a file, remove it by name: {}", removal))
+
+
+def summarize_unmanaged(meta: UnusedMeta) -> Iterator[Line]:
+    """Render the line of a cleanup."""
+    if unmanaged := find_unmanaged(meta):
+        yield Diagnostic(Message("{} To see them: {}", _summarize(unmanaged), ctl("files", "unused")))
+
+
+def _summarize(unmanaged: UnmanagedFiles) -> str:
+    total = f"{format_count(unmanaged['files'], 'file')}, {format_bytes(unmanaged['bytes'])}"
+    return f"Files of the site, which no cleanup takes: {total}."

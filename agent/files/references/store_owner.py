@@ -1,0 +1,35 @@
+"""Decides whose store it is. `unused/ownership.py` has what follows for each file."""
+
+from __future__ import annotations
+
+import os
+from enum import Enum, auto
+
+from agent.base.disks.disks import Disks
+from agent.config import LiveConfig
+from agent.files.references.roots.host_files import HostReferences
+
+
+class StoreOwner(Enum):
+    """Who puts files into the store."""
+
+    AGENT = auto()
+    """The agent or the platform. A cleanup may take every unused file."""
+    SITE = auto()
+    SITE_AS_TFTP_ROOT = auto()
+    """The site, which serves it as a TFTP root, or below one."""
+
+
+async def find_store_owner(disks: Disks, live: LiveConfig, of_host: HostReferences) -> StoreOwner:
+    """Return the owner. Raises Unavailable if the store hangs."""
+    config = live.config
+    root = config.files.root
+    # The walk does not come to the store if the agent may not list a directory above it.
+    if of_host.store_as_place or any(map(root.is_relative_to, of_host.places)):
+        return StoreOwner.SITE_AS_TFTP_ROOT
+    if config.is_platform_store or config.files.records_complete:
+        return StoreOwner.AGENT
+    if root != live.mode.own_store:
+        return StoreOwner.SITE
+    is_link = await disks.store.attempt(f"use the file store {root}", lambda: os.path.islink(root))
+    return StoreOwner.SITE if is_link else StoreOwner.AGENT
