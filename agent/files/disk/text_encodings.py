@@ -27,6 +27,7 @@ _CONTROL_BYTES = bytes([*range(0x01, 0x07), *range(0x0E, 0x1A), *range(0x1C, 0x2
 _BYTES_PER_CONTROL = 32
 """Compressed data has one control byte in 12, and text has next to none."""
 _TAR_MAGIC = b"\0ustar"
+_LONE_CR = re.compile(r"\r(?!\n)")
 
 
 def detect_encoding(head: bytes) -> str | None:
@@ -39,14 +40,19 @@ def detect_encoding(head: bytes) -> str | None:
 
 
 def decode_text(content: bytes, encoding: str) -> str:
-    """Decode a file. Bytes that are not UTF-8 become surrogate escapes (PEP 383), and each NUL ends a line.
+    """Decode a file. Bytes that are not UTF-8 become surrogate escapes (PEP 383), and each NUL or CR ends a line.
 
     A script ends where its archive begins.
     """
     if content.startswith(SHEBANG.encode()):
         content = content[: _find_archive(content)]
     text = content.decode(encoding, "surrogateescape" if encoding == "utf-8" else "replace")
-    return text.removeprefix("\ufeff").rstrip("\0").replace("\0", "\n")
+    return end_lines_at_cr(text.removeprefix("\ufeff").rstrip("\0").replace("\0", "\n"))
+
+
+def end_lines_at_cr(text: str) -> str:
+    """Replace each CR that no LF follows by an LF. A boot loader ends a line there, and a comment with it."""
+    return _LONE_CR.sub("\n", text)
 
 
 def _find_archive(script: bytes) -> int:

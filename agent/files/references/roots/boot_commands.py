@@ -43,11 +43,12 @@ GRUB = BootLoader(
 """GRUB also has `source`. See `_GRUB_SOURCE`."""
 BOOT_LOADERS = (PXELINUX, IPXE, GRUB)
 
+_CR_ENDS_LINES = "(*ANYCRLF)"
 _IS_NO_SCRIPT = r"\A(?!#! ?/)"
 _COMMAND_START = r"(?s:.*)(^|; *then |; *else )[\t \xef\xbb\xbf]*"
 """Skips to the start of any line or branch, and over a byte order mark."""
-_ONE_ARGUMENT = r"[^\s;]+\h*\r?$"
-_PATH_OR_VALUE = r"(?!\S+;\r?$).*([/=$]|\.\w)"
+_ONE_ARGUMENT = r"[^\s;]+\h*$"
+_PATH_OR_VALUE = r"(?!\S+;$).*([/=$]|\.\w)"
 _ARGUMENTS = rf"\h+(?![\h=:])({_ONE_ARGUMENT}|{_PATH_OR_VALUE})"
 """That leaves out most prose, `kernel = x`, and `include x;`."""
 _COMMANDS = "|".join(command for loader in BOOT_LOADERS for command in loader.commands)
@@ -56,4 +57,6 @@ _SETS_ENVIRONMENT = r"(?s:.*)^(export )?(?-i:[A-Z_]+)="
 _GRUB_SOURCE = rf"(?!{_SETS_ENVIRONMENT}){_COMMAND_START}source\h+\S*[./$]"
 """A shell's file of variables may have `source` too."""
 
-BOOT_TEXT = rf"(?im){_IS_NO_SCRIPT}({_COMMAND_START}({_LINES}|({_COMMANDS}){_ARGUMENTS})|{_GRUB_SOURCE})"
+BOOT_TEXT = (
+    rf"{_CR_ENDS_LINES}(?im){_IS_NO_SCRIPT}({_COMMAND_START}({_LINES}|({_COMMANDS}){_ARGUMENTS})|{_GRUB_SOURCE})"
+)

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 from msgspec.structs import replace
 
+from agent.files.disk.text_encodings import end_lines_at_cr
 from agent.files.paths import escape_non_utf8
 from agent.files.references.budget import checkpoint
 from agent.files.references.words.checksums import is_checksum_line
@@ -56,7 +57,7 @@ _COMMAND = re.compile(r"\s*([A-Za-z]+)(?!\S)")
 _PLAIN_LINE = re.compile(r"(?!.*__)[\w./ \t=:,#-]*", re.ASCII)
 _BACKUP_COPY = re.compile(r"""(\b(?:cp|mv) (?:-\S++ ){0,8}("?\$[\w{}]+"?)) \2\.\w+""")
 """`cp $f $f.bak` writes a file. It does not read all that end so."""
-_SCRIPT = re.compile(r"""["'`\\%&{(\[<?\n]|\./""")
+_SCRIPT = re.compile(r"""["'`\\%&{(\[<?\r\n]|\./""")
 """In such a field, a name without a slash may be in any directory too. `./a` becomes such a name."""
 _NO_CHARACTER = re.compile("[\0\ud800-\udc7f\udd00-\udfff]")
 """No name on a disk has these."""
@@ -164,7 +165,7 @@ def scan_field(text: str, *, is_file: bool = False, is_free_text: bool = False) 
     """Scan a field of an object: a `filename`, a description, or another one such as a kernel command line."""
     words = _TextWords(MAX_FIELD_WORDS + 4 * len(text))
     with suppress(TextTooLarge):  # Every head reads every record, so none may make a search fail.
-        TextScanner().collect(text, words)
+        TextScanner().collect(end_lines_at_cr(text), words)
     scan = words.finish()
     is_script = not is_file and not is_free_text and _SCRIPT.search(text) is not None
 

@@ -30,12 +30,13 @@ BOOT_TEXTS = (
     *("source $prefix/gpu\n", "a=b\nif [ $a ]; then source (tftp)/a; fi\n", "configfile /a\n", "set image=gpu.img\n"),
     *("chainloader /efi/gpu.efi\n", "loopback loop (http)/gpu.iso\n", 'loopback -D a "$iso"\n', "COM32 linux.c32\n"),
     *("sanboot http://head/gpu.iso\n", "sanboot --no-describe ${base}/gpu.iso\n"),
+    *("LABEL gpu\r KERNEL vmlinuz\rLABEL b\r", "# The nodes\rchain gpu\rexit\r"),
     "source /grub/gpu\n" + "# padding\n" * 100_000,
 )
 OTHER_TEXTS = (
     "-----BEGIN PRIVATE KEY-----\nlinux/a+b=\n-----END PRIVATE KEY-----\n",
     "#!/bin/sh\ncat <<END\nAPPEND password=a\nEND\n",
-    "source /opt/site/env\nexport TOKEN=a\n",
+    *("source /opt/site/env\nexport TOKEN=a\n", "source /opt/site/env\rexport TOKEN=a\r"),
     "hostname switch\nenable secret a\nflow exporter a\n source Loopback0\nboot system flash:/a.bin\n",
     "interface Serial0\n loopback internal\n loopback 0 10.0.0.1/32\nenable secret a\n",
     "config system admin\n set password ENC a/b==\nend\n",

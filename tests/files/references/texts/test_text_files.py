@@ -10,6 +10,7 @@ from agent.base.errors import Unavailable
 from agent.files.references.match.layout import MAX_SMALL_TREE
 from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_SCRIPT_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
 from agent.files.references.walk import MAX_DEPTH
+from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
@@ -177,3 +178,18 @@ async def test_beyond_a_limit_nothing_is_unused(setup: FilesSetup, store: Memory
     setup.references.filenames.add("/hosts/")
     with pytest.raises(Unavailable, match=limit):
         await setup.unused()
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["LF", "CRLF", "CR"])
+@pytest.mark.parametrize("place", ["file", "field"])
+async def test_a_comment_ends_with_its_line(setup: FilesSetup, store: MemoryFiles, place: str, end: str) -> None:
+    script = f"#!ipxe{end}# The nodes{end}chain http://head/next{end}"
+    store.put("next", f"#!ipxe{end}initrd http://head/ro\\{end}ot.img{end}".encode())
+    store.put("root.img", BINARY)
+    if place == "file":
+        store.put("a.ipxe", script.encode())
+        setup.references.filenames.add("a.ipxe")
+    else:
+        setup.references.others.append(Record(Kind.BOOTCONFIG, "boot", 1, {"cmdline": script}, "boot"))
+    assert await setup.unused() == ["unused"]
+    assert await setup.kept() == {}
