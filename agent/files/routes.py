@@ -217,7 +217,11 @@ async def restore_files(request: RequestContext, disks: Disks, files: FileServic
 
 
 @Route(
-    EMPTY_TRASH, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]}, audit=_EMPTY_TRASH_AUDIT
+    EMPTY_TRASH,
+    RouteAccess.HEAD_CERTIFICATE,
+    flags=("force",),
+    extra_fields={"kept": list[KeptFile]},
+    audit=_EMPTY_TRASH_AUDIT,
 )
 async def empty_trash(
     request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds
@@ -228,7 +232,7 @@ async def empty_trash(
 
 @Route(
     EMPTY_TRASH_PLANNED,
-    RouteAccess.LOCAL,
+    RouteAccess.HEAD_CERTIFICATE,
     flags=("force",),
     extra_fields={"kept": list[KeptFile]},
     audit=_EMPTY_TRASH_AUDIT,

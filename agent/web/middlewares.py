@@ -187,7 +187,7 @@ async def _build_error_response(
     request: web.Request, error: errors.AgentError, live: LiveConfig, metrics: HttpMetrics
 ) -> web.Response:
     """Return the response. Only the client gets its request back as a command: the log must not advise it."""
-    is_for_heads = ROUTE in request and request[ROUTE].access is RouteAccess.KNOWN_HEAD
+    is_for_heads = ROUTE in request and request[ROUTE].access in (RouteAccess.KNOWN_HEAD, RouteAccess.HEAD_CERTIFICATE)
     is_stranger = error.code == "not-a-known-head" and CALLER not in request
     must_close = error.code == "bad-http"  # It is not certain where the next request begins.
     if live.mode.advises_socket and is_for_heads and is_stranger:

@@ -35,6 +35,8 @@ class RouteAccess(StrEnum):
     PUBLIC = "public"
     TOKEN = "token"
     KNOWN_HEAD = "known-head"
+    HEAD_CERTIFICATE = "head-certificate"
+    """As KNOWN_HEAD, but an address is never enough."""
     OTHER_HEAD = "other-head"
     """Another head's agent, with its certificate. Never a person on the Unix socket."""
     LOCAL = "local"
@@ -112,7 +114,12 @@ class Route(Generic[Data]):
     @property
     def is_forwardable(self) -> bool:
         """Return whether a request with X-Head can ask another head for this route."""
-        is_open_to_clients = self.access in (RouteAccess.PUBLIC, RouteAccess.TOKEN, RouteAccess.KNOWN_HEAD)
+        is_open_to_clients = self.access in (
+            RouteAccess.PUBLIC,
+            RouteAccess.TOKEN,
+            RouteAccess.KNOWN_HEAD,
+            RouteAccess.HEAD_CERTIFICATE,
+        )
         has_json_body = self.endpoint.body is not bytes
         return (
             is_open_to_clients

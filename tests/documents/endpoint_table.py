@@ -15,6 +15,7 @@ BEGIN, END = "<!-- endpoints: begin -->", "<!-- endpoints: end -->"
 _CALLERS = {
     RouteAccess.PUBLIC: "Anyone",
     RouteAccess.KNOWN_HEAD: "Known head",
+    RouteAccess.HEAD_CERTIFICATE: "Known head, with its certificate",
     RouteAccess.LOCAL: "Local",
     RouteAccess.ROOT: "Local, root",
 }

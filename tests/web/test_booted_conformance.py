@@ -176,7 +176,7 @@ def test_a_known_head_opens_no_route_for_tokens_or_the_socket(network: Network) 
     network.register(addresses=[network.near.address])
     peer = network.talk()
     for method, path, operation in operations(network.head):
-        answer = {"token": 401, "local": 403, "root": 403}.get(operation["x-access"])
+        answer = {"token": 401, "head-certificate": 403, "local": 403, "root": 403}.get(operation["x-access"])
         if answer:
             assert peer.ask(method, path, "{}").status == answer, (method, path)
 

@@ -11,7 +11,7 @@ from agent.base.text.advice import CTL, Command, Message, Part, head, read_steps
 
 TAKE_HEAD_OPTION = [(CTL, word) for word in ("status", "doctor", "services", "files")]
 """The commands about one head that need no token for another one."""
-LOCAL_ONLY = [(CTL, "files", "accept-empty"), (CTL, "files", "empty-trash")]
+LOCAL_ONLY = [(CTL, "files", "accept-empty")]
 """Those of them that must be typed on that head."""
 _SAME_ON_ALL_HEADS = [(CTL, word) for word in ("--head", "--all-heads", "heads", "bootconfigs", "repos")]
 _TEXT_FIELDS = (("reason", "steps"), ("reason", "reason_steps"), ("detail", "detail_steps"), ("todo", "steps"))

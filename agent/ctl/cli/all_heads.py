@@ -103,7 +103,7 @@ class _AllHeads:
         failed = self._display.sort_heads(uid for uid in self.labels if uid not in plans)
         merged = self.merge(plans, [Message("{} has no plan, and is left out.", head(uid)) for uid in failed])
         if self._display.can_ask:
-            self._display.confirm(self._action, merged)
+            self._display.confirm(self._action, merged, word=getattr(self._arguments, "confirm_word", ""))
         else:  # Without --yes, only the heads fail that need consent.
             eprint_result(merged)
 

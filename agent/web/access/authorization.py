@@ -93,13 +93,8 @@ class Authorizer:
                 return connection.caller
             case RouteAccess.TOKEN:
                 return self._authorize_token(route, credentials, connection)
-            case RouteAccess.KNOWN_HEAD:
+            case RouteAccess.KNOWN_HEAD | RouteAccess.HEAD_CERTIFICATE | RouteAccess.OTHER_HEAD:
                 return self._authorize_known_head(route, credentials, connection, connection.peer)
-            case RouteAccess.OTHER_HEAD:
-                caller = self._authorize_known_head(route, credentials, connection, connection.peer)
-                if caller.authenticated_by != "certificate":  # Every user of that head has its address.
-                    raise Forbidden("this route needs the certificate of another head", code="not-a-known-head")
-                return caller
             case RouteAccess.LOCAL | RouteAccess.ROOT:
                 raise Forbidden(
                     "only the Unix socket of this head answers this request. Log in there and use cw-headctl",
@@ -180,6 +175,9 @@ class Authorizer:
                 raise
             connection.authenticated_peer = head
             connection.authenticated_members, connection.authenticated_modes = members, modes
+        # Every user of that head has its address.
+        if head.mode != "certificate" and route.access is not RouteAccess.KNOWN_HEAD:
+            raise Forbidden("this route needs the certificate of another head", code="not-a-known-head")
         if not self._live.config.retired.trusts_heads_without_ca or members.heads[head.uid].ca_pem:
             check_method(head, route.method, addresses, members.self_uid)
         return replace(connection.caller, head_uid=head.uid, authenticated_by=head.mode)

@@ -28,6 +28,7 @@ _DESCRIPTION = (
 _SECURITY: dict[RouteAccess, list[dict[str, list[str]]]] = {
     RouteAccess.TOKEN: [{"token": []}],
     RouteAccess.KNOWN_HEAD: [{"head": []}],
+    RouteAccess.HEAD_CERTIFICATE: [{"head": []}],
     RouteAccess.OTHER_HEAD: [{"head": []}],
 }
 

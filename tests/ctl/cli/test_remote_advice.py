@@ -20,7 +20,8 @@ from tests.support.ctl.scripted_agent import refused, scripted
     [
         (Message("Run: {}", ctl("files", "sync")), "Run: cw-headctl --head H files sync"),
         (Message("see `{}`.", ctl("status")), "see `cw-headctl --head H status`."),
-        (Message("Run: {}", ctl("files", "empty-trash")), "Run (on H): cw-headctl --head H files empty-trash"),
+        (Message("Run: {}", ctl("files", "empty-trash")), "Run: cw-headctl --head H files empty-trash"),
+        (Message("Run: {}", ctl("files", "accept-empty")), "Run (on H): cw-headctl --head H files accept-empty"),
         (Message("run `{}`", ctl("leave")), "run (on H) `cw-headctl leave`"),
         (Message("`{}`", command("findmnt")), "on H: `findmnt`"),
         (Message("It is full. {}", command("df")), "It is full. on H: df"),
@@ -51,7 +52,7 @@ def test_each_head_advises_to_empty_its_own_trash(tmp_path: Path) -> None:
         everywhere = support.ctl(agent.socket, "--all-heads", "files", "rm", "-y").stdout
         plan = support.ctl(agent.socket, "--head", TWO, "files", "rm").stderr
     assert everywhere.count("To free it now: cw-headctl files empty-trash") == 1
-    assert f"To free it now (on {TWO}): cw-headctl --head {TWO} files empty-trash" in everywhere
+    assert f"To free it now: cw-headctl --head {TWO} files empty-trash" in everywhere
     assert f"run (on {TWO}) df" in plan
 
 

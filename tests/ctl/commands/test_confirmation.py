@@ -193,6 +193,7 @@ def test_a_recovery_needs_its_word(tmp_path: Path) -> None:
         "database load FILE",
         f"heads evict {ONE}",
         "--all-heads files rm",
+        "--all-heads files empty-trash",
     ],
 )
 def test_yes_does_not_turn_a_dry_run_into_a_change(tmp_path: Path, command: str) -> None:
@@ -226,7 +227,6 @@ def test_another_user_than_root_sends_no_request(tmp_path: Path, monkeypatch: py
 @pytest.mark.parametrize(
     "command",
     [
-        "files empty-trash",
         "images prune --older-than 30d",
         "database remove-backup b.db",
         "database restore b.db",
@@ -238,6 +238,23 @@ def test_a_command_for_this_head_runs_on_no_other(tmp_path: Path, command: str, 
     with scripted(tmp_path, ANSWERS) as agent:
         done = ctl(agent.socket, option, *split(command, tmp_path), "--yes")
     assert (done.returncode, set(agent.routes) - {"GET /heads"}) == (ExitStatus.USAGE, set())
+
+
+@pytest.mark.parametrize(("answer", "heads"), [("empty", 3), ("y", 0)])
+def test_emptying_the_trash_of_all_heads_needs_the_word(tmp_path: Path, answer: str, heads: int) -> None:
+    with scripted(tmp_path, ANSWERS) as agent:
+        done = ctl(agent.socket, "--all-heads", "files", "empty-trash", operator=lambda: answer)
+    assert done.stderr.count("Type empty to continue") == 1
+    assert agent.routes.count("POST /head/files/empty-trash") == heads
+
+
+def test_a_head_of_0_16_has_its_trash_emptied_only_there(tmp_path: Path) -> None:
+    reason = "only the Unix socket of this head answers this request. Log in there and use cw-headctl"
+    with scripted(tmp_path, {**ANSWERS, "POST /head/files/empty-trash": refused(403, reason, "local-only")}) as agent:
+        done = ctl(agent.socket, "--head=rack-b", "files", "empty-trash", "--yes")
+    assert done.returncode == ExitStatus.DENIED
+    assert "has an earlier version, which lets no other head do that. Log in there" in done.stderr
+    assert f"cw-headctl --head {TWO} files empty-trash" in done.stderr
 
 
 def test_a_load_performs_the_plan_that_was_shown(tmp_path: Path) -> None:

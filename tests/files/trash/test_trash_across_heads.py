@@ -19,6 +19,8 @@ from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.findings import check_trash
 from agent.files.references.walk import MAX_DEPTH
+from agent.files.routes import delete_planned, empty_trash
+from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.agents.local_head import built_heads
 from tests.support.fakes.memory_store import MemoryStore
@@ -240,6 +242,25 @@ async def test_a_search_that_has_failed_is_no_answer_to_the_same_search_id(heads
     for _ in range(2):
         _, answer = await one.ask("GET", "/head/files/unused", headers={SEARCH_ID_HEADER: "same"})
         assert [head["uid"] for head in answer["meta"]["unasked"]] == [two.uid]
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(("option", "left"), [("--head", ["root.img"]), ("--all-heads", [])])
+async def test_the_trash_of_another_head_can_be_emptied(heads, option: str, left: list[str]) -> None:
+    one, two = heads
+    two.write("old.img")
+    await two.data("DELETE", "/head/files/unused?force=1")
+    scope = f"--head={two.uid}" if option == "--head" else option
+    done = await one.ctl(scope, "files", "empty-trash", "--yes")
+    assert done.returncode == 0, done.stderr
+    assert await list_trash(one) == left
+    assert await list_trash(two) == []
+
+
+@pytest.mark.parametrize("route", [empty_trash.route, delete_planned.route], ids=["all", "planned"])
+def test_no_address_and_no_scope_empties_a_trash(route: Route) -> None:
+    assert route.access is RouteAccess.HEAD_CERTIFICATE
+    assert SCOPE not in route.parameters
 
 
 async def count_searches(directory: Path, count: int) -> tuple[int, int]:

@@ -154,6 +154,14 @@ def test_routes_for_other_heads_need_a_certificate(setup: AuthorizerSetup) -> No
     assert caught.value.code == "not-a-known-head"
 
 
+@pytest.mark.parametrize("addresses", ["read", "all"])
+def test_an_address_never_opens_a_route_that_needs_a_certificate(setup: AuthorizerSetup, addresses: str) -> None:
+    setup.live.config = replace(setup.live.config, access=replace(setup.live.config.access, addresses=addresses))
+    with pytest.raises(Forbidden, match="needs the certificate") as caught:
+        setup.authorize(RouteAccess.HEAD_CERTIFICATE, over_tcp(), method="DELETE")
+    assert caught.value.code == "not-a-known-head"
+
+
 def test_a_changed_address_setting_applies_to_open_connections(setup: AuthorizerSetup) -> None:
     request = over_tcp()
     assert setup.authorize(RouteAccess.KNOWN_HEAD, request).head_uid == PEER

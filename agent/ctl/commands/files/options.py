@@ -81,7 +81,8 @@ def _add_trash_commands(commands: Subparsers) -> None:
     restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
 
     summary = "Delete everything in the trash permanently; exit status 3 if an error keeps a file"
-    emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
+    emptying = add_command(commands, "empty-trash", empty_trash, summary, changes=True)
+    emptying.set_defaults(confirm_word="empty")
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     emptying.add_argument("--force", action="store_true", help="do not check whether an object refers to the files")
 
