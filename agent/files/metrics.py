@@ -51,6 +51,6 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
     )
     yield gauge(
         "files_disk_watermark_ratio",
-        "The setting files.trash_watermark. Above it, the agent empties the trash early.",
+        "The setting files.trash_watermark. Above it, the agent deletes trash early if it is in the way.",
         live.config.files.trash_watermark / 100,
     )

@@ -132,7 +132,7 @@ class PruneResult(Struct, frozen=True):
     rollbacks: list[RollbackNeed] = []
     """The rollbacks that need some of `images`."""
     above_watermark: bool = False
-    """This head's disk is so full that the files may be deleted after an hour in the trash."""
+    """This head's trash, with the files, would be in the way on a full disk. They may be deleted after an hour."""
 
 
 class RestoredImage(Struct, frozen=True):

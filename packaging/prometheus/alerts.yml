@@ -210,7 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The file store's disk is {{ $value | humanizePercentage }} full on {{ $labels.instance }}"
-          description: "The agent has emptied the trash early, but the disk is still too full. Removed files cannot be restored for long."
+          description: "Uploads may soon fail. If the trash is in the way, removed files can be restored for only an hour."
           action: "`cw-headctl files usage` on that head shows what takes the space, and how to free it."
 
       - alert: ClusterWareScanFailing

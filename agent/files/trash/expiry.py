@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from agent.base.disks.usage import DiskUsage
+from agent.config import FilesConfig
 from agent.files.clock_jumps import STEADY_TIME
 from agent.files.file_entries import TrashedFile
 
@@ -52,6 +53,17 @@ def select_for_early_removal(trash: Sequence[TrashedFile], clock: ClockReading) 
     return sorted(select_expired(trash, clock, MIN_TRASH_AGE), key=lambda file: file.deleted_at)
 
 
+def is_in_the_way(usage: DiskUsage, trash_size: int, settings: FilesConfig) -> bool:
+    """Return whether a trash of so many bytes is deleted early. Every warning of that asks here too."""
+    if usage.inodes_used_percent > settings.trash_watermark:
+        return True
+    if usage.used_percent <= settings.trash_watermark:
+        return False
+    room = usage.free - settings.reserve.bytes_of(usage.size)
+    # Without room, the size does not matter: that of reflinked files is 0, although together they may free much.
+    return room <= 0 or trash_size > room / 2
+
+
 class UsageForecast:
     """How full the disk will be once it has freed the files that one pass deletes.
 
@@ -59,37 +71,44 @@ class UsageForecast:
     file leaves out the extents that it shares, so a calculation can be too high as well. The lower one counts.
     """
 
-    def __init__(self, usage: DiskUsage, trash: Iterable[TrashedFile], watermark: float) -> None:
+    def __init__(self, usage: DiskUsage, trash: Iterable[TrashedFile], settings: FilesConfig) -> None:
         """`usage` and `trash` are from before the first deletion."""
         self.measured = usage
         self.unsettled = 0
         """The lengths of the files that were deleted early since the last pause. No more than that is pending."""
-        self._watermark = watermark
+        self._settings = settings
         self._used_percent = usage.used_percent
+        self._free = usage.free
         self._names_left = Counter[int]()
         self._sizes = Counter[int]()
         for file in trash:
             self._names_left[file.inode] += 1
             self._sizes[file.inode] += file.size
+        self._trash_size = self._sizes.total()
 
     @property
     def is_enough(self) -> bool:
-        """Whether the disk will be no fuller than the watermark. The inodes are only measured."""
-        return max(self._used_percent, self.measured.inodes_used_percent) <= self._watermark
+        """Whether the rest of the trash will be out of the way. The inodes are only measured."""
+        expected = DiskUsage(self.measured.size, self._free, self._used_percent, self.measured.inodes_used_percent)
+        return not is_in_the_way(expected, self._trash_size, self._settings)
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the last measurement was no higher than the watermark."""
-        return self.measured.percent <= self._watermark
+        """Whether the rest of the trash was out of the way at the last measurement."""
+        return not is_in_the_way(self.measured, self._trash_size, self._settings)
 
     def note_measured(self, usage: DiskUsage) -> None:
         """Take a new measurement into account."""
         self.measured = usage
         self._used_percent = min(self._used_percent, usage.used_percent)
+        self._free = max(self._free, usage.free)
 
     def note_deleted(self, files: Iterable[TrashedFile]) -> None:
         """Subtract the size of each file whose last name was deleted."""
         for file in files:
             self._names_left[file.inode] -= 1
             if self._names_left[file.inode] == 0:
-                self._used_percent -= 100 * self._sizes[file.inode] / max(self.measured.size, 1)
+                size = self._sizes[file.inode]
+                self._trash_size -= size
+                self._free += size
+                self._used_percent -= 100 * size / max(self.measured.size, 1)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.disks.usage import read_disk_usage
+from agent.config.values import DiskShare
 from agent.files.disk.local_store import LocalFileStore
 from tests.support.fakes.file_service import FilesSetup
 from tests.support.machine.disks import DISKS
@@ -60,7 +61,7 @@ async def expire_early(root: Path, *names: str) -> list[str]:
         await setup.service.trash.maintain()
         store.ahead = 7200
         setup.clock.move(7200)
-        setup.set(trash_watermark=read_disk_usage(root).used_percent - 2)
+        setup.set(trash_watermark=read_disk_usage(root).used_percent - 2, reserve=DiskShare(percent=100))
         await setup.service.trash.maintain()
         return [file.filename for file in await store.list_trash()]
     finally:

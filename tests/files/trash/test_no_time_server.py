@@ -20,6 +20,8 @@ from tests.support.waiting import wait_for
 HOUR = 3600.0
 WEEK = 7 * DAY
 YEAR = 365 * DAY
+SMALL_DISK = 100_000
+"""Bytes. When it is 91 % full, one block in the trash is in the way."""
 
 
 class InterruptedFiles(MemoryFiles):
@@ -39,7 +41,7 @@ class Head:
 
     def __init__(self) -> None:
         self.clock = StillClock()
-        self.store = InterruptedFiles(time=int(self.clock.now().timestamp()) * SECOND)
+        self.store = InterruptedFiles(time=int(self.clock.now().timestamp()) * SECOND, size=SMALL_DISK)
         self.references = SetReferences({"image", "initramfs", "kernel"})
         for name in self.references.filenames:
             self.store.put(name)

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
+from agent.config.values import DiskShare
 from agent.files.references.texts.other_heads import NoAnswer, OtherHeads
 from agent.files.references.texts.requested_searches import RequestedSearches
 from agent.heads.patient_peers import LONGEST_SEARCH
@@ -73,7 +74,7 @@ async def test_a_deletion_waits_and_restores_what_the_slow_head_needs(heads, slo
     one, _ = heads
     await let_expire(one)
     if way == "watermark":
-        one.set("files", trash_watermark=0.0, trash_ttl=365 * DAY)
+        one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100), trash_ttl=365 * DAY)
     requests = {"empty-trash": ("DELETE", "/head/files/trash"), "clean": ("POST", "/database/clean", {})}
     deletion = await slow.start(one.data(*requests[way]) if way in requests else one.files.trash.maintain())
     await outlast_timeout(one)
@@ -147,7 +148,7 @@ async def test_the_journal_names_the_head_without_whose_answer_a_full_disk_is_fr
     one, two = heads
     break_search(two)
     await let_expire(one)
-    one.set("files", trash_watermark=0.0)
+    one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100))
     with log_lines() as lines:
         await one.files.trash.maintain()
     assert [line["unasked"] for line in lines if line["event"].startswith("Trash deleted early")] == [[two.uid]]
@@ -158,7 +159,7 @@ async def test_the_journal_names_the_head_without_whose_answer_a_full_disk_is_fr
 async def test_a_stop_ends_the_request_and_deletes_nothing(heads, slow, stopped):
     one, two = heads
     await let_expire(one)
-    one.set("files", trash_watermark=0.0)
+    one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100))
     if stopped == "searching":
         listing = await slow.start(two.ask("GET", "/head/files/unused"))
         two.agent.api.stop()

@@ -6,6 +6,8 @@ import pytest
 
 from agent.base.disks.usage import DiskUsage
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
+from agent.config import FilesConfig
+from agent.config.values import DiskShare
 from agent.files.file_entries import TrashedFile
 from agent.files.trash.expiry import UsageForecast
 from tests.files.small_store import setup, store
@@ -139,6 +141,7 @@ async def test_a_full_disk_deletes_the_oldest_files_early(setup: FilesSetup, sto
         store.put(name)
         await setup.service.remove()
         await setup.wait(HOUR)
+    setup.set(reserve=DiskShare(percent=15))
     store.full, store.freed = 93.0, 3.0
     await setup.service.trash.maintain()
     assert {name for _, name in store.trashed} == {"young"}
@@ -220,10 +223,10 @@ async def test_the_early_expiry_counts_what_has_just_expired(setup: FilesSetup, 
 
 
 def test_a_file_counts_as_freed_when_its_last_name_is_deleted() -> None:
-    first = TrashedFile("first", "1", size=5, deleted_at=0, inode=1)
+    first = TrashedFile("first", "1", size=6, deleted_at=0, inode=1)
     second = TrashedFile("second", "1", size=0, deleted_at=0, inode=1)
     usage = DiskUsage(size=100, free=13, used_percent=87, inodes_used_percent=0)
-    forecast = UsageForecast(usage, [first, second], watermark=85)
+    forecast = UsageForecast(usage, [first, second], FilesConfig())
     forecast.note_deleted([first])
     assert not forecast.is_enough
     forecast.note_deleted([second])
@@ -237,7 +240,7 @@ async def test_a_deletion_that_does_not_help_does_not_end_the_early_expiry(
 ) -> None:
     shared = 5 * PERCENT if cause == "reflink" else 0
     store.put("a", bytes(5 * PERCENT), links=2 if cause == "hard link" else 1, shared=shared)
-    store.put("b", bytes(5 * PERCENT))
+    store.put("b", bytes(6 * PERCENT))
     await trash_in_order(setup, store, *"ab")
     store.inodes_full = 99.0 if cause == "inodes" else 0.0
     await setup.service.trash.maintain()

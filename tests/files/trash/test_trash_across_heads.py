@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.api.wire import SEARCH_ID_HEADER
+from agent.config.values import DiskShare
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.findings import check_trash
 from agent.files.references.walk import MAX_DEPTH
@@ -115,7 +116,7 @@ async def test_a_full_disk_waits_for_no_head(heads) -> None:
     one, two = heads
     break_search(two)
     await let_expire(one)
-    one.set("files", trash_watermark=0.0)
+    one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100))
     await one.files.trash.maintain()
     assert await list_trash(one) == []
 
@@ -165,7 +166,7 @@ async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way
         await one.data("POST", "/database/clean", {})
     else:
         if way == "watermark":
-            one.set("files", trash_watermark=0.0, trash_ttl=100 * DAY)
+            one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100), trash_ttl=100 * DAY)
         await one.files.trash.maintain()
 
     assert any(one.store.rglob("root.img"))

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from agent.config.values import DiskShare
 from tests.files.small_store import setup, store
 from tests.support.agents.image_site import DAY, image_site
 from tests.support.ctl.terminal import on_screen
@@ -72,7 +73,7 @@ async def test_a_full_disk_shortens_the_undo_in_each_plan_and_result(head):
     for words in (("files", "rm"), ("images", "prune", "--older-than", "1d")):
         head.set("files", trash_watermark=100.0)
         assert "one hour" not in (await head.ctl(*words, "--dry-run")).stderr
-        head.set("files", trash_watermark=0.0)
+        head.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100))
         done = await head.ctl(*words, "--yes")
         assert (done.returncode, done.stdout.count("one hour"), done.stderr.count("one hour")) == (0, 0, 2)
 
@@ -81,4 +82,4 @@ async def test_a_full_disk_shortens_the_undo_in_each_plan_and_result(head):
 async def test_no_warning_where_the_trash_never_goes_early(setup, store, has_reliable_leases):
     store.full = 96.0
     store.has_reliable_leases = has_reliable_leases
-    assert await setup.service.is_trash_deleted_early() == has_reliable_leases
+    assert await setup.service.trash.is_deleted_early(store.size // 50) == has_reliable_leases
