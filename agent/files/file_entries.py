@@ -124,6 +124,8 @@ class RemovalSlot(Struct):
     """The slot of the trash that one removal fills. The store sets `name` when it moves the first file."""
 
     name: str | None = None
+    is_time_doubtful: bool = False
+    """See `TrashedFile`."""
 
 
 class TrashedFile(Struct, frozen=True, gc=False):
@@ -136,6 +138,8 @@ class TrashedFile(Struct, frozen=True, gc=False):
     deleted_at: int
     inode: int
     access: SlotAccess = SlotAccess.WRITABLE
+    is_time_doubtful: bool = False
+    """`deleted_at` may be far too early: the clock was not synchronized then, or has jumped ahead since."""
 
 
 def format_timestamp(nanoseconds: int) -> str:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import pytest
 
-from agent.files.file_entries import FileContent
+from agent.files.file_entries import FileContent, RemovalSlot
 from agent.files.file_store import FileStore
 
 Link = Callable[[str, str], None]
@@ -151,6 +151,21 @@ class FileStoreContract:
         assert await files.list_trash() == trash[1:]
         assert await files.purge(trash[:1]) != [None]
         assert await files.restore(trash[:1]) != [None]
+
+    @pytest.mark.parametrize("name", ["a", "/".join(["d"] * 300)], ids=["short", "long"])
+    async def test_a_doubtful_time_stays_so_until_it_is_set(self, files: FileStore, put: Put, name: str) -> None:
+        put(name)
+        await files.move_to_trash(await files.stat_files([name]), RemovalSlot(is_time_doubtful=True))
+        (file,) = await files.list_trash()
+        assert file.is_time_doubtful
+        for hours_ago in (3, 2):
+            removed_at = await files.filesystem_time() - hours_ago * 3600 * 10**9
+            await files.reset_trash_age([file], removed_at)
+            (file,) = await files.list_trash()
+            assert (file.deleted_at, file.is_time_doubtful) == (removed_at, False)
+            await files.doubt_trash_times([file])
+            (file,) = await files.list_trash()
+            assert (file.deleted_at, file.is_time_doubtful) == (removed_at, True)
 
     async def test_only_text_files_are_read(self, files: FileStore, put: Put) -> None:
         put("d/text", b"caf\xe9 and more")

@@ -156,7 +156,7 @@ class OwnCopies:
             raise Conflict("it has changed since it was checked", code="changed")
         await self._store.prepare_removal()
         with caused_by(FileEventCause.REPAIR):
-            (obstacle,) = await self._store.move_to_trash(entries)
+            (obstacle,) = await self._store.move_to_trash(entries, await self._trash.times.new_slot())
         return obstacle
 
     async def _describe(self, filename: str) -> NamedFile:

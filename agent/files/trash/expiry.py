@@ -40,7 +40,8 @@ class ClockReading:
 
 def trash_age(file: TrashedFile, clock: ClockReading) -> float:
     """Return the seconds for which the file has certainly been in the trash. Read the clock after the trash."""
-    return min((clock.now - file.deleted_at) / 1e9, clock.max_age)
+    age = min((clock.now - file.deleted_at) / 1e9, clock.max_age)
+    return min(age, clock.steady_for) if file.is_time_doubtful else age
 
 
 def select_expired(trash: Sequence[TrashedFile], clock: ClockReading, ttl: float) -> list[TrashedFile]:

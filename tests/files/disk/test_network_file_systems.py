@@ -72,7 +72,7 @@ async def expire_after(head: ImageSite, days: int) -> set[str]:
         await head.files.trash.find_expired()
         head.clock.move(50)
     await head.files.trash.maintain()
-    assert head.files.trash.presumed_clock.max_age > days * DAY
+    assert head.files.trash.times.presumed_clock.max_age > days * DAY
     return {file["filename"] for file in await head.data("GET", "/head/files/trash")}
 
 

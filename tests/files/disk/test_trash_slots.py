@@ -57,6 +57,14 @@ async def test_a_full_disk_uses_the_spare_slots_and_then_the_youngest(root, file
     assert len(set(slots)) == SPARE_SLOTS
     assert await remove(root, files, "last") == slots[1]
 
+    # A slot that is shared keeps its doubt, and gets no earlier time.
+    oldest, *_, youngest = await files.list_trash()
+    await files.doubt_trash_times([youngest])
+    await files.reset_trash_age([oldest], oldest.deleted_at)
+    shared = [file for file in await files.list_trash() if file.slot == youngest.slot]
+    assert oldest.filename in {file.filename for file in shared}
+    assert all(file.is_time_doubtful and file.deleted_at > youngest.deleted_at - HOUR // 2 for file in shared)
+
 
 async def test_all_batches_of_a_removal_share_a_slot(root, files):
     write(root, [f"tree/{number}" for number in range(BATCH_SIZE + 1)])

@@ -3,77 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
 
 import pytest
 
-from agent.base.disks.usage import DiskUsage
-from agent.base.errors import Unavailable
-from agent.doctor.finding import Finding, Level
-from agent.files.findings import DAY, _examine_disk
-from tests.support.fakes.clock import StillClock
-from tests.support.fakes.file_service import FilesSetup, SetReferences
-from tests.support.fakes.memory_files import SECOND, MemoryFiles
+from agent.doctor.finding import Level
+from agent.files.findings import DAY
+from tests.files.trash.clocked_head import HOUR, WEEK, Head
 from tests.support.waiting import wait_for
 
-HOUR = 3600.0
-WEEK = 7 * DAY
 YEAR = 365 * DAY
-SMALL_DISK = 100_000
-"""Bytes. When it is 91 % full, one block in the trash is in the way."""
-
-
-class InterruptedFiles(MemoryFiles):
-    """Runs `interruption` at the next measurement of the disk."""
-
-    interruption: Callable[[], Awaitable[None]] | None = None
-
-    async def disk_usage(self) -> DiskUsage:
-        if interruption := self.interruption:
-            self.interruption = None
-            await interruption()
-        return await super().disk_usage()
-
-
-class Head:
-    """A head with the default `trash_ttl`, and no time server."""
-
-    def __init__(self) -> None:
-        self.clock = StillClock()
-        self.store = InterruptedFiles(time=int(self.clock.now().timestamp()) * SECOND, size=SMALL_DISK)
-        self.references = SetReferences({"image", "initramfs", "kernel"})
-        for name in self.references.filenames:
-            self.store.put(name)
-        self.restart()
-
-    def restart(self) -> None:
-        self.agent = FilesSetup(self.store, self.references, self.clock, synchronized=False)
-
-    async def remove(self, name: str) -> None:
-        self.store.put(name)
-        await self.agent.service.remove([name])
-
-    async def run(self, seconds: float) -> None:
-        """Let time pass between two runs of the expiry."""
-        with suppress(Unavailable):
-            await self.agent.service.trash.maintain()
-        self.store.move(seconds)
-        self.clock.move(seconds)
-        with suppress(Unavailable):
-            await self.agent.service.trash.maintain()
-
-    def jump(self, seconds: float) -> None:
-        self.store.move(seconds)
-        self.clock.set_back(-seconds)
-
-    @property
-    def trash(self) -> set[str]:
-        return {name for _, name in self.store.trashed}
-
-    async def examine(self, check: str) -> Finding:
-        result = await _examine_disk(self.agent.service, lambda: False, self.agent.live, self.clock)
-        return next(finding for finding in result.findings if finding.check == check)
 
 
 @pytest.fixture
@@ -189,6 +127,7 @@ async def test_the_clock_does_not_excuse_a_trash_that_stays_for_another_reason(h
 
 
 async def test_a_synchronized_head_has_no_longer_grace(head: Head) -> None:
+    head.agent.synchronized = True
     await head.run(WEEK - HOUR)
     head.restart()
     head.agent.synchronized = True
@@ -199,7 +138,10 @@ async def test_a_synchronized_head_has_no_longer_grace(head: Head) -> None:
 
 
 @pytest.mark.parametrize("clock", ["synchronized", "not synchronized"])
-async def test_a_nearly_full_disk_says_that_restarts_keep_its_trash(head: Head, clock: str) -> None:
+async def test_a_nearly_full_disk_says_that_restarts_keep_its_trash(clock: str) -> None:
+    head = Head()
+    head.agent.synchronized = clock == "synchronized"
+    await head.remove("old")
     head.store.full = 91.0
     await head.run(HOUR / 2)
     assert "trash" not in (await head.examine("disk")).detail  # Every file gets its first hour.

@@ -112,6 +112,7 @@ async def test_files_expire_after_the_ttl(setup: FilesSetup, store: MemoryFiles)
 
 
 async def test_nothing_expires_for_an_hour_after_a_clock_jump(setup: FilesSetup, store: MemoryFiles) -> None:
+    setup.set(trash_ttl=HOUR)
     await setup.service.remove()
     await setup.wait(HOUR)
     store.move(1000 * HOUR)  # only the wall clock

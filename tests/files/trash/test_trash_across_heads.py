@@ -103,7 +103,7 @@ async def test_the_expiry_and_a_clean_wait_for_that_head_and_name_it(heads) -> N
     assert await list_trash(one) == ["root.img"]
     assert [line["head_uid"] for line in lines if line["event"].startswith("Trash not expired")] == [two.uid]
     assert [(skip["kind"], two.uid in skip["reason"]) for skip in clean["skipped"]] == [("trash", True)]
-    finding = check_trash(1, 4096, 2 * DAY, DAY, one.files.trash.presumed_clock, one.files.trash.expiry_waits_for)
+    finding = check_trash(1, 4096, 2 * DAY, DAY, one.files.trash.times.presumed_clock, one.files.trash.expiry_waits_for)
     assert (finding.cause, two.uid in finding.detail) == ("trash-waits-for-head", True)
 
     (two.store / "node.ks").write_text("text\n")
