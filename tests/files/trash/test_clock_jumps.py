@@ -141,3 +141,23 @@ async def test_a_full_disk_frees_itself_an_hour_after_a_jump(*, is_synchronized:
     head.jump(MONTH)
     head.agent.synchronized = True
     await check_expires_in(head, HOUR)
+
+
+async def test_a_clock_that_is_set_ahead_and_back_by_hand_does_not_block_a_full_disk() -> None:
+    head = await start(is_synchronized=True)
+    head.agent.synchronized = False
+    head.store.full = 91.0
+    head.jump(MONTH)
+    await head.run(0)
+    head.jump(-MONTH)
+    await check_expires_in(head, HOUR)
+
+
+async def test_a_small_jump_does_not_end_the_doubt_about_a_time() -> None:
+    head = await start(is_synchronized=False)
+    head.jump(MONTH)
+    head.restart()
+    await head.run(0)
+    head.jump(HOUR)
+    head.agent.synchronized = True
+    await check_expires_in(head, WEEK)

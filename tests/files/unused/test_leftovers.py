@@ -95,7 +95,8 @@ async def test_a_bug_in_the_second_check_puts_the_file_back(setup: FilesSetup, s
 
 async def test_no_trash_is_a_leftover_while_the_clock_is_unreliable(setup: FilesSetup, store: MemoryFiles) -> None:
     await setup.service.remove()
-    store.move(1000 * HOUR)
+    await setup.wait(1000 * HOUR)
+    store.move(HOUR)  # A jump begins the steady time again.
     await setup.wait(HOUR)
     (expired,) = await setup.leftovers.list_leftovers()
     setup.synchronized = False
