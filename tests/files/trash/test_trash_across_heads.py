@@ -16,9 +16,12 @@ from pathlib import Path
 import pytest
 
 from agent.base.api.wire import SEARCH_ID_HEADER
+from agent.config.values import DiskShare
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.findings import check_trash
 from agent.files.references.walk import MAX_DEPTH
+from agent.files.routes import delete_planned, empty_trash
+from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.agents.local_head import built_heads
 from tests.support.fakes.memory_store import MemoryStore
@@ -100,7 +103,7 @@ async def test_the_expiry_and_a_clean_wait_for_that_head_and_name_it(heads) -> N
     assert await list_trash(one) == ["root.img"]
     assert [line["head_uid"] for line in lines if line["event"].startswith("Trash not expired")] == [two.uid]
     assert [(skip["kind"], two.uid in skip["reason"]) for skip in clean["skipped"]] == [("trash", True)]
-    finding = check_trash(1, 4096, 2 * DAY, DAY, one.files.trash.presumed_clock, one.files.trash.expiry_waits_for)
+    finding = check_trash(1, 4096, 2 * DAY, DAY, one.files.trash.times.presumed_clock, one.files.trash.expiry_waits_for)
     assert (finding.cause, two.uid in finding.detail) == ("trash-waits-for-head", True)
 
     (two.store / "node.ks").write_text("text\n")
@@ -113,7 +116,7 @@ async def test_a_full_disk_waits_for_no_head(heads) -> None:
     one, two = heads
     break_search(two)
     await let_expire(one)
-    one.set("files", trash_watermark=0.0)
+    one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100))
     await one.files.trash.maintain()
     assert await list_trash(one) == []
 
@@ -163,7 +166,7 @@ async def test_a_deletion_asks_first_also_through_a_text_in_the_trash(heads, way
         await one.data("POST", "/database/clean", {})
     else:
         if way == "watermark":
-            one.set("files", trash_watermark=0.0, trash_ttl=100 * DAY)
+            one.set("files", trash_watermark=0.0, reserve=DiskShare(percent=100), trash_ttl=100 * DAY)
         await one.files.trash.maintain()
 
     assert any(one.store.rglob("root.img"))
@@ -240,6 +243,25 @@ async def test_a_search_that_has_failed_is_no_answer_to_the_same_search_id(heads
     for _ in range(2):
         _, answer = await one.ask("GET", "/head/files/unused", headers={SEARCH_ID_HEADER: "same"})
         assert [head["uid"] for head in answer["meta"]["unasked"]] == [two.uid]
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(("option", "left"), [("--head", ["root.img"]), ("--all-heads", [])])
+async def test_the_trash_of_another_head_can_be_emptied(heads, option: str, left: list[str]) -> None:
+    one, two = heads
+    two.write("old.img")
+    await two.data("DELETE", "/head/files/unused?force=1")
+    scope = f"--head={two.uid}" if option == "--head" else option
+    done = await one.ctl(scope, "files", "empty-trash", "--yes")
+    assert done.returncode == 0, done.stderr
+    assert await list_trash(one) == left
+    assert await list_trash(two) == []
+
+
+@pytest.mark.parametrize("route", [empty_trash.route, delete_planned.route], ids=["all", "planned"])
+def test_no_address_and_no_scope_empties_a_trash(route: Route) -> None:
+    assert route.access is RouteAccess.HEAD_CERTIFICATE
+    assert SCOPE not in route.parameters
 
 
 async def count_searches(directory: Path, count: int) -> tuple[int, int]:
