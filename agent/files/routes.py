@@ -54,7 +54,7 @@ _EMPTY_TRASH_AUDIT = Audit("delete", "deleted", f"{_FILES} from the trash")
 
 @Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
 async def list_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
-    """List the files that no object refers to and no process uses."""
+    """List the unused files that a cleanup would take. Those of the site are in `meta.unmanaged`."""
     with _share_clients_search(request):
         scan = await files.find_unused(refresh_peers=True)
     return await asyncio.to_thread(lambda: Result([file.stored_file for file in scan.unused], meta=scan.meta))
@@ -71,7 +71,7 @@ async def list_unused(request: RequestContext, files: FileService) -> Result[lis
 async def remove_unused(
     request: RequestContext, files: FileService, rollbacks: ListRollbackNeeds
 ) -> Result[list[StoredFile]]:
-    """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
+    """Move the agent's unused files to the trash. `force` allows a removal so large that it looks like a mistake."""
     allow_plan_of_files(request)
     return await _remove(request, files, rollbacks, None)
 

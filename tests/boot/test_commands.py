@@ -37,7 +37,7 @@ async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
 
         former = (boot / "compute/image").readlink().name
         assert "1 head now serves" in await run("images", "set", "a", "--content", tmp_path / "image2", "--wait")
-        assert "a former boot set has it. It is kept until 2" in await run("files", "rm", former, "--yes", status=3)
+        assert "It is kept until 2" in await run("files", "rm", former, "--yes", status=3)
         assert (boot / "compute/image").read_bytes() == (tmp_path / "image2").read_bytes()
         assert await causes() == set()
 

@@ -149,7 +149,10 @@ async def test_the_former_set_is_served_until_all_files_are_whole_and_stays_for_
     site.clock.move(MIN_AGE - 1)
     await site.problems()
     assert (former / "kernel").read_text() == "kernel.1"
-    assert len(await site.disk.list_released()) == 4
+    reasons = {name: str(reason) for name, reason in (await site.disk.list_released()).items()}
+    assert len(reasons) == 4
+    assert reasons["kernel.2"] == "a boot set has it"
+    assert reasons["kernel.1"].startswith("a former boot set has it. It is kept until 2030-")
     site.clock.move(1)
     await site.problems()
     assert not former.exists()

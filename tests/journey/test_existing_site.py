@@ -53,6 +53,8 @@ def obey(head, line, done):
     assert "Traceback" not in screen
     for printed in map(str.strip, _COMMAND.findall(screen)):
         # She wants no undo, and the test must find the files in the trash.
+        is_needed = not NEEDED.isdisjoint(printed.split()) and "--dry-run" not in printed
+        assert not (is_needed and "files rm" in printed), printed
         if printed not in done and not re.search("files (restore|empty-trash)", printed):
             obey(head, printed, done)
             if not printed.startswith("cw-headctl"):
@@ -75,7 +77,9 @@ def test_nothing_is_lost_that_the_nodes_boot(fresh):
     setup = " ".join(follow("setup --store").split())
     assert page.text.splitlines()[0].removeprefix("# ") in setup
     assert setup.count("chgrp") == 1
-    wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == 4, "files.min_age to pass")
+    wait_for(
+        lambda: head.api("GET", "/head/files/unused").body["meta"]["unmanaged"]["files"] == 4, "files.min_age to pass"
+    )
     assert "/srv/tftp/initramfs.img" in follow("files unused")
     obey(head, "cw-headctl files usage", set())
     assert re.search("/srv/tftp/pxelinux.cfg/default +line 6", follow("files references"))
@@ -86,13 +90,13 @@ def test_nothing_is_lost_that_the_nodes_boot(fresh):
     follow("cw-headctl status")
     follow("files rm --force")
     follow("images add")
-    follow("--dry-run")
-    obey(head, "cw-headctl files usage", set())
     assert not page.unused
 
-    unit = Page("how-to/clean-up.md").file("[Service]")
-    head.write("/etc/systemd/system/clusterware-cleanup.service", re.sub(".*images prune.*\n", "", unit))
+    head.write("/etc/systemd/system/clusterware-cleanup.service", Page("how-to/clean-up.md").file("[Service]"))
     head.systemctl("start", "clusterware-cleanup.service")
+    assert list_files(head) == NEEDED | RETIRED - {"compute-2019.squashfs"}
+
+    obey(head, "cw-headctl files usage", set())
     assert list_files(head) == NEEDED
     assert {file["filename"] for file in head.api("GET", "/head/files/trash").data} == RETIRED
     assert "Everything is well" in obey(head, "cw-headctl status", set())

@@ -63,7 +63,8 @@ async def test_the_printed_command_removes_the_largest(head, has_objects):
     if not has_objects:
         await delete(head, "live0", "live1", "live2", "live3")
     (command,) = re.findall(r"cw-headctl (files rm .*)", (await head.ctl("files", "unused")).stderr)
-    assert ("--force" in command) is not has_objects
+    assert ("--dry-run" in command) is not has_objects
+    command = command.replace("--dry-run", "--force")
     assert (await head.ctl(*shlex.split(command), "--yes")).returncode == 0
     assert not (head.store / "isos/large.iso").exists()
     assert (head.store / "small.iso").exists()

@@ -44,7 +44,9 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def _add_removal(commands: Subparsers) -> None:
-    summary = "Move unused files to the trash: all, or only those named; exit status 3 if a named or planned one stays"
+    summary = (
+        "Move the agent's or the named unused files to the trash; exit status 3 if a named or planned one stays"
+    )
     removal = add_command(commands, "rm", remove_files, summary, changes=True)
     _add_names(removal, "*", "a name as `cw-headctl files unused` lists it")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")

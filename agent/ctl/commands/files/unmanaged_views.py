@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import format_bytes
+from agent.ctl.commands.files.kept_views import may_advise_removal
 from agent.ctl.display.blocks import Diagnostic, Line, Verbatim
 from agent.ctl.display.formats import format_count
-from agent.files.wire import UnmanagedFiles, UnusedMeta
+from agent.files.wire import Caveats, UnmanagedFiles, UnusedMeta
 
 _MAX_LISTED = 20
 
@@ -31,16 +32,21 @@ def format_unmanaged(meta: UnusedMeta, *, has_quorum: bool) -> Iterator[Line]:
     if more := unmanaged["files"] - len(shown):
         yield Diagnostic(Message("  and {} more. To see their directories: {}", more, ctl("files", "usage", ".")))
     if has_quorum:
-        caveats = meta.get("caveats")
-        options = ["--force"] if caveats and caveats.no_objects else []
-        removal = ctl("files", "rm", *options, *operands(shown[0].filename))
-        yield Diagnostic(Message("If you know that no node needs a file, remove it by name: {}", removal))
+        yield Diagnostic(_advise_removal(shown[0].filename, meta.get("caveats")))
 
 
 def summarize_unmanaged(meta: UnusedMeta) -> Iterator[Line]:
     """Render the line of a cleanup."""
     if unmanaged := find_unmanaged(meta):
         yield Diagnostic(Message("{} To see them: {}", _summarize(unmanaged), ctl("files", "unused")))
+
+
+def _advise_removal(filename: str, caveats: Caveats | None) -> Message:
+    """Without objects, a removal needs --force. A pasted command must not lift that guard."""
+    if may_advise_removal(caveats):
+        return Message("If you know that no node needs a file, name it: {}", ctl("files", "rm", *operands(filename)))
+    review = ctl("files", "rm", "--dry-run", *operands(filename))
+    return Message("If you know that no node needs a file, name it, with --force instead of --dry-run: {}", review)
 
 
 def _summarize(unmanaged: UnmanagedFiles) -> str:
