@@ -81,6 +81,11 @@ class OwnCopies:
         names = files if filenames is None else filenames
         return await self._checker.inspect([files.get(name) or NamedFile(filename=name) for name in names])
 
+    async def stat(self, filename: str) -> FileStamp | None:
+        """Return the stamp of a regular file inside the store, or None. It reads no record."""
+        copies = await self._checker.inspect([NamedFile(filename=filename)])
+        return copies[filename].stamp
+
     async def read(self, filename: str, mode: ReadMode = "all") -> Copy:
         """Read a file from the disk now. The result has its SHA-256 as `checksum`, unless it could not be read."""
         return await self._checker.check(await self._describe(filename), mode)

@@ -194,10 +194,12 @@ class _MultipartHandlers:
             uid = record.uid
             revision = request.if_match
         with request.transfers.admit(local=request.caller.local):
-            target = UploadTarget(records, uid, revision, allow_change, await body.read_fields())
+            fields = await body.read_fields()
             warnings: list[str] = []
             if self.registrations:
-                warnings = await self.registrations.check(records.schema, record, target.fields)
+                warnings = await self.registrations.check(records.schema, record, fields)
+                fields = await self.registrations.add_mtimes(records.schema, record, fields)
+            target = UploadTarget(records, uid, revision, allow_change, fields)
             before, after, is_changed = await self.uploads.upload(target, body.iter_files(self.fields))
         filenames = [after.body[field]["filename"] for field in self.fields if after.body.get(field)]
         request.audit_fields |= {"object": after.uid, "filename": filenames}

@@ -45,20 +45,22 @@ def _routes_of_kind(
     def record_result(record: Record, meta: dict[str, Any] | None = None) -> Result:
         return Result({record.uid: schema.view(record)}, revision=record.revision, meta=meta)
 
-    async def check_files(key: str | None, body: Body) -> list[str]:
+    async def read_body(request: RequestContext, key: str | None) -> tuple[Body, list[str]]:
+        """Return the fields to write, and the warnings about the files that they name."""
+        body = await request.body()
         if registrations is None:
-            return []
+            return body, []
         before = None
         if key:
             before = await objects[schema.kind].get(key)
-        return await registrations.check(schema, before, body)
+        warnings = await registrations.check(schema, before, body)
+        return await registrations.add_mtimes(schema, before, body), warnings
 
     async def change(
         request: RequestContext, save: Callable[[str, Body, int | None, Guard], Awaitable[Record]]
     ) -> Result:
-        body = await request.body()
         uid = request.path_param("uid")
-        warnings = await check_files(uid, body)
+        body, warnings = await read_body(request, uid)
         # A write is retried after a concurrent change, so only its guard sees the body that it finally replaces.
         replaced: list[Body] = []
         after = await save(uid, body, request.if_match, lambda old, _: replaced.append(old))
@@ -86,8 +88,7 @@ def _routes_of_kind(
         audit=describe_creation(schema),
     )
     async def create(request: RequestContext) -> Result:
-        body = await request.body()
-        warnings = await check_files(None, body)
+        body, warnings = await read_body(request, None)
         record = await objects[schema.kind].create(body)
         request.audit_fields["object"] = record.uid
         location = f"/api/v1{endpoints.read.at(record.uid).path}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
 from agent.base.errors import Conflict, FieldError, Unavailable
@@ -10,8 +10,9 @@ from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import join_some
 from agent.copies.local.copy_state import Copy
 from agent.copies.local.own_copies import OwnCopies
+from agent.files.file_entries import format_timestamp
 from agent.files.upload_names import contradicts_name, is_upload_name, is_uploaded
-from agent.images.validation.file_fields import FILE_FIELDS
+from agent.images.validation.file_fields import FILE_FIELDS, check_filename
 from agent.records.record import Record
 from agent.records.record_schema import Body, RecordSchema, invalid_body
 
@@ -32,12 +33,37 @@ class RegistrationChecker:
         Raises InvalidValue, and Conflict (`damaged`).
         """
         warnings: list[str] = []
-        for field in FILE_FIELDS:
-            new = given.get(field)
-            # The body is not validated yet. The schema reports a malformed field.
-            if field in schema.fields and isinstance(new, dict) and isinstance(new.get("filename"), str):
-                warnings += await self._check_field(schema, before, field, new)
+        for field, new in _iter_files(schema, given):
+            warnings += await self._check_field(schema, before, field, new)
         return warnings
+
+    async def add_mtimes(self, schema: RecordSchema, before: Record | None, given: Body) -> Body:
+        """Return the body of a request with an mtime for each file that lacks one. It identifies a moved file.
+
+        The size is not added: a smaller build under the same name would then count as truncated.
+        """
+        body = dict(given)
+        for field, new in _iter_files(schema, given):
+            if new.get("mtime") is not None:
+                continue
+            old = before.body.get(field) if before else None
+            # A repeated request must change nothing, also on a head whose copy has another mtime.
+            if old and all(old.get(key) == new.get(key) for key in ("filename", "chksum", "size")):
+                body[field] = {**new, "mtime": old.get("mtime")}
+            else:
+                body[field] = {**new, "mtime": await self._find_mtime(new)}
+        return body
+
+    async def _find_mtime(self, file: Body) -> str | None:
+        """Return the mtime of this head's copy, unless that has another size than the request says."""
+        try:
+            check_filename(file["filename"])
+            stamp = await self._copies.stat(file["filename"])
+        except (ValueError, Unavailable):  # The schema refuses the name, or this head has no usable store.
+            return None
+        if stamp is None or file.get("size") not in (None, stamp.size):
+            return None
+        return format_timestamp(stamp.mtime)
 
     async def _check_field(self, schema: RecordSchema, before: Record | None, field: str, new: Body) -> list[str]:
         old = before.body.get(field) if before else None
@@ -117,6 +143,14 @@ class RegistrationChecker:
         if not others:
             return []
         return [f"{filename} had another checksum, and is also named by {join_some(sorted(others))}. Set it there too."]
+
+
+def _iter_files(schema: RecordSchema, given: Body) -> Iterator[tuple[str, Body]]:
+    """Yield the fields of a request that name a file. The schema reports a malformed one later."""
+    for field in FILE_FIELDS:
+        file = given.get(field)
+        if field in schema.fields and isinstance(file, dict) and isinstance(file.get("filename"), str):
+            yield field, file
 
 
 def _known_sha256(copy: Copy) -> Checksum | None:

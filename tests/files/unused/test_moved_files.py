@@ -115,7 +115,8 @@ async def test_what_the_commands_register_and_upload_stays_and_is_named_among_ma
         ({"mtime": "yesterday"}, False),
         ({"mtime": None}, False),
         ({"size": len(BINARY) + 1}, False),
-        ({"size": None}, False),
+        ({"size": None}, True),
+        ({"size": None, "mtime": "2030-03-17T17:46:40.251Z"}, False),
     ],
 )
 async def test_the_size_and_the_mtime_decide_and_the_name_does_not(change, is_kept):
