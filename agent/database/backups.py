@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import structlog
+from msgspec.structs import replace
 
 from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
@@ -109,10 +110,26 @@ class BackupManager:
         those with `kept_until` only if they are `removable`. This share of the disk stays free. Surplus backups are
         removed afterwards.
         """
+        select = partial(self.select_to_free_space, free_share, also_kept=bool(removable))
+        try:
+            backup = await self._write_file(select, keep=keep, removable=removable)
+        except AgentError as err:
+            raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
+        for old in select_surplus(await self.list_backups(), self._live.config.database.backups, backup.name):
+            try:
+                await self.remove_file(old, "newer backups replace it")
+            except Unavailable as err:  # The next backup tries again.
+                log.warning("Old backup not removed", backup=old.name, reason=Worded(err.message))
+        return backup
+
+    async def _write_file(
+        self, select: Callable[[], Awaitable[list[Backup]]], *, keep: bool, removable: Set[str] = frozenset()
+    ) -> Backup:
+        """Write a backup in the room of those that `select` returns. Logs its failure."""
         directory = self._directory
         try:
             await self._disks.backup.attempt("write a backup", directory.prepare)
-            for old in await self.select_to_free_space(free_share, also_kept=bool(removable)):
+            for old in await select():
                 if old.kept_until and old.name not in removable:
                     raise Unavailable("cannot write a backup: the disk has less room than the plan expected")
                 await self.remove_file(old, "the disk has no room for a new backup")
@@ -130,13 +147,8 @@ class BackupManager:
                 reason=Worded(err.message),
                 todo=Worded(Message("fix this, then run: {}", ctl("database", "backup"))),
             )
-            raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
+            raise
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)
-        for old in select_surplus(await self.list_backups(), self._live.config.database.backups, backup.name):
-            try:
-                await self.remove_file(old, "newer backups replace it")
-            except Unavailable as err:  # The next backup tries again.
-                log.warning("Old backup not removed", backup=old.name, reason=Worded(err.message))
         return backup
 
     async def select_to_free_space(self, free_share: float = 0.0, *, also_kept: bool = False) -> list[Backup]:
@@ -171,9 +183,8 @@ class BackupManager:
 
     async def plan_restore(self, name: str, content: bytes | None = None) -> RestorePlan:
         """Return what `restore` would change. Raises its errors."""
-        async with self._source(name, content) as source:
-            await compat.check_restore(self._store, partial(self._read, name, source))
-            wanted = await self._read(name, source)
+        async with self.exclusive("restore a backup"):
+            wanted = await self._read_restorable(name, content)
         try:
             present = await read_objects(self._store)
         except Unavailable as err:
@@ -189,32 +200,65 @@ class BackupManager:
         The cluster's records stay, unless the database is damaged: so removed heads do not return, and new heads stay.
         Files to which only the old database refers count as referenced for `files.trash_ttl`.
 
-        Raises NotFound, InvalidValue (not a valid backup), Conflict or Unavailable. Then nothing has changed.
-        """
-        async with self._source(name, content) as source:
-            await compat.check_restore(self._store, partial(self._read, name, source))
-            return await self._restore(name, source)
+        An intact database first gets a backup. If that fails, the restore goes on: the store keeps the old database
+        until the next restore, and a full disk must not keep a site from its records.
 
-    async def _read(self, name: str, source: Path) -> list[Record]:
-        return await self._disks.backup.attempt(f"read {name}", partial(self._store.read_backup, source))
+        Raises NotFound, InvalidValue (not a valid backup), Conflict or Unavailable. Then no record has changed.
+        """
+        async with self.exclusive("restore a backup"):
+            await self._read_restorable(name, content)
+            backup = None
+            failure = None
+            try:
+                backup = await self._write_before_restore(name, content)
+            except AgentError as err:
+                failure = err.reason
+            # Only now, because a new backup and `content` use the same temporary file.
+            async with self._source(name, content) as source:
+                result = await self._restore(name, source)
+        return replace(result, backup=backup, backup_failure=failure)
+
+    async def _write_before_restore(self, name: str, content: bytes | None) -> Backup | None:
+        """Back up the present records, unless they are unreadable or stale. Leave room for the restore.
+
+        Surplus backups stay until the next backup, because the operator may be trying one after another.
+        """
+        try:
+            await read_objects(self._store)
+        except Unavailable:
+            return None
+        if not self._store.has_quorum:  # The store is going to refuse the restore.
+            return None
+        source_size = (await self._get(name)).bytes if content is None else len(content)
+        present_size = await self._store.backup_size()
+        # A restore writes the new database of a single head, or a copy of a cluster's old one.
+        needed = present_size + max(present_size, source_size) + len(content or b"")
+        select = partial(self._directory.select_to_free_space, needed, self._is_valid, spared=name)
+        return await self._write_file(partial(self._disks.backup.attempt, "write a backup", select), keep=True)
+
+    async def _read_restorable(self, name: str, content: bytes | None) -> list[Record]:
+        """Return the records of a backup that can be restored. Raises the errors of `restore`."""
+        async with self._source(name, content) as source:
+            records = await self._disks.backup.attempt(f"read {name}", partial(self._store.read_backup, source))
+        await compat.check_restore(self._store, records)
+        return records
 
     @asynccontextmanager
     async def _source(self, name: str, content: bytes | None) -> AsyncIterator[Path]:
         """Yield the file of the backup with this name, or a temporary file with this content."""
         directory = self._directory
-        async with self.exclusive("restore a backup"):
-            if content is None:
-                await self._get(name)
-                yield directory.path / name
-                return
-            if problem := describe_non_backup(name, content):
-                raise InvalidValue(Message("cannot read this backup: {}", problem))
-            try:
-                await self._disks.backup.attempt(f"restore {name}", partial(directory.write_unfinished, content))
-                yield directory.unfinished_path
-            finally:
-                with suppress(Unavailable):  # The next backup removes it.
-                    await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
+        if content is None:
+            await self._get(name)
+            yield directory.path / name
+            return
+        if problem := describe_non_backup(name, content):
+            raise InvalidValue(Message("cannot read this backup: {}", problem))
+        try:
+            await self._disks.backup.attempt(f"restore {name}", partial(directory.write_unfinished, content))
+            yield directory.unfinished_path
+        finally:
+            with suppress(Unavailable):  # The next backup removes it.
+                await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
 
     async def _restore(self, name: str, source: Path) -> RestoreResult:
         now, releases = self._clock.now(), list[Put]()

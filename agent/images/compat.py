@@ -6,7 +6,7 @@ could meet a list or a key raises Conflict (`version`). No message has the key.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 
 from agent.base.errors import Conflict, Unavailable
 from agent.base.text.advice import Message, head
@@ -25,13 +25,13 @@ async def check_change(store: RecordStore, before: Body, after: Body) -> Body:
     return after
 
 
-async def check_restore(store: RecordStore, read_backup: Callable[[], Awaitable[list[Record]]]) -> None:
+async def check_restore(store: RecordStore, records: Iterable[Record]) -> None:
     """Refuse a backup with a list or a key while an older head is in the cluster."""
     try:
         older = await _find_older_head(store)
     except Unavailable:  # A restore is what repairs a damaged database.
         return
-    if older and (field := _find_new_form(await read_backup())):
+    if older and (field := _find_new_form(records)):
         reason = Message("cannot restore this backup: {} can only be true or false while {}", field, older)
         raise Conflict(reason, code="version")
 

@@ -204,6 +204,38 @@ async def test_a_restore_replaces_the_objects_and_runs_the_callback(services: Da
     assert "/" not in restored.replaced
 
 
+@pytest.mark.parametrize("is_uploaded", [False, True])
+async def test_each_restore_first_makes_a_backup(services: DatabaseServices, *, is_uploaded: bool) -> None:
+    wrong = await services.backups.create()
+    content = Path(wrong.path).read_bytes() if is_uploaded else None
+    await services.store.commit(Put(Kind.IMAGE, uid(1), {}, "newest"))
+    undo = (await services.backups.restore(wrong.name, content)).backup
+    await services.backups.restore(wrong.name, content)
+    assert undo is not None
+    assert undo.kept_until == "2030-05-31T12:00:00.000Z"
+    await services.backups.restore(undo.name)
+    assert [record.name for record in await services.store.list_records(Kind.IMAGE)] == ["newest"]
+
+
+async def test_the_backup_before_a_restore_replaces_no_other(services: DatabaseServices) -> None:
+    """One of them is being restored, and the next attempt may need another."""
+    services.keep(backups=2)
+    old = [await services.backups.write(keep=False) for _ in range(2)]
+    restored = await services.backups.restore(old[0].name)
+    assert set(await services.backups.list_backups()) == {*old, restored.backup}
+
+
+async def test_a_restore_goes_on_if_its_backup_fails(services: DatabaseServices) -> None:
+    class Full(MemoryStore):
+        @override
+        async def backup(self, target: Path) -> None:
+            raise Unavailable("no space left on device")
+
+    made = await services.backups.create()
+    restored = await services.make_backups(Full()).restore(made.name)
+    assert (restored.backup, restored.backup_failure, services.restored) == (None, "no space left on device", 1)
+
+
 async def test_names_of_the_replaced_database_still_count_as_references(services: DatabaseServices) -> None:
     made = await services.backups.create()
     await services.store.commit(Put(Kind.IMAGE, uid(1), {}, references=["new.img", "nodes"]))
@@ -243,8 +275,9 @@ async def test_restore_works_on_a_damaged_database(services: DatabaseServices) -
     with pytest.raises(Unavailable):
         await services.backups.create()
     assert await services.backups.list_backups() == [made]
-    await services.backups.restore(made.name)
+    restored = await services.backups.restore(made.name)
     assert await services.store.check_integrity() == []
+    assert (restored.backup, restored.backup_failure) == (None, None)
 
 
 async def test_the_last_valid_backup_is_removed_only_by_force(services: DatabaseServices) -> None:
@@ -281,6 +314,7 @@ async def test_an_invalid_backup_is_refused(services: DatabaseServices) -> None:
     with pytest.raises(InvalidValue):
         await services.backups.restore(made.name)
     assert (len(await services.store.list_records(Kind.IMAGE)), services.restored) == (1, 0)
+    assert len(await services.backups.list_backups()) == 1
     await services.backups.create()
 
 

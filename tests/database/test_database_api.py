@@ -72,7 +72,9 @@ async def test_a_backup_is_created_listed_and_restored(http: aiohttp.ClientSessi
     async with http.get("/database/backups") as answer:
         assert (await answer.json())["data"] == [made]
     async with http.post("/database/restore", json={"name": made["name"]}) as answer:
-        assert (await answer.json())["data"]["name"] == made["name"]
+        restored = (await answer.json())["data"]
+    assert restored["name"] == made["name"]
+    await services.backups.remove(restored["backup"]["name"])
     assert await services.store.list_records(Kind.IMAGE) == []
     async with http.post("/database/restore", json={"name": "../agent.db"}) as answer:
         assert (answer.status, (await answer.json())["code"]) == (404, "no-such-backup")
@@ -96,7 +98,9 @@ async def test_an_uploaded_backup_is_restored_and_not_kept(
         async with http.put("/database/restore/old%20one.db", data=body) as answer:
             assert (answer.status, (await answer.json()).get("data", {}).get("name")) == (status, name)
     assert await services.store.list_records(Kind.IMAGE) == []
-    assert [path.name for path in services.directory.iterdir()] == [made.name]
+    (undo,) = set(await services.backups.list_backups()) - {made}
+    assert "later" in [record.name for record in services.store.read_backup(Path(undo.path))]
+    assert sorted(path.name for path in services.directory.iterdir()) == [made.name, undo.name]
 
 
 async def test_a_damaged_database_can_be_restored(http: aiohttp.ClientSession, services: DatabaseServices) -> None:

@@ -74,9 +74,14 @@ def restore_proposal(proposal: RestoreProposal) -> Iterator[Block]:
 
 
 def restored(done: Restoration) -> Iterator[Block]:
-    """Render where the former database is, and which files it still protects."""
+    """Render where the former database is, how to get it back, and which files it still protects."""
     result = done.result
     yield f"Restored {done.file}; the former database is kept as {result.replaced}."
+    if result.backup:
+        yield Message("To undo it on this head: {}", ctl("database", "restore", result.backup.name, root=True))
+    elif result.backup_failure:
+        yield f"Warning: the former database got no backup: {result.backup_failure}"
+        yield "Copy it from the state directory to another disk, because the next restore deletes it."
     if result.everything:
         until = moment(result.until, "until ")
         yield Message("The former database could not be read: no file counts as unused {}.", until)
