@@ -16,6 +16,7 @@ from agent.copies.wire import (
     VERIFY,
     JobStatus,
     SpareCopy,
+    SyncMeta,
 )
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result, invalid_field, parse_duration
@@ -80,8 +81,11 @@ async def start_sync(request: RequestContext, copies: CopyService, jobs: CopyJob
         raise invalid_field("rate", f"must be at least {MIN_RATE} bytes a second, or 0 for no limit")
     if body.repair:
         request.audit_fields["filename"] = list(body.repair)
-    job = await copies.sync_job(body.filenames, body.repair, body.rate, dry_run=request.flag("dry_run"))
-    return Result(await jobs.start(job), status=202)
+    keep_rebuilt = bool(body.keep_rebuilt) or not (body.filenames or body.repair)
+    job = await copies.sync_job(
+        body.filenames, body.repair, body.rate, dry_run=request.flag("dry_run"), keep_rebuilt=keep_rebuilt
+    )
+    return Result(await jobs.start(job), status=202, meta=SyncMeta(keep_rebuilt=keep_rebuilt))
 
 
 @Route(SHOW_JOB, RouteAccess.KNOWN_HEAD, parameters=("wait",))

@@ -20,7 +20,7 @@ from agent.copies.fetch.transfer_gate import EXCLUSIVE, TransferGate
 from agent.copies.jobs import CopyJob
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker, ReadMode
-from agent.copies.local.copy_state import Copy
+from agent.copies.local.copy_state import Copy, protect_rebuilt
 from agent.copies.local.named_files import NamedFile, filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
@@ -132,28 +132,38 @@ class CopyService:
         self.check_has_store()
         files = await self._own.named_files(cached=False)
         selected = _select(files, await self._resolve_names(files, filenames))
-        return CopyJob(selected, lambda filename: self._check(files[filename], mode))
+        return CopyJob(selected, lambda filename: self._report(files[filename], mode))
 
     async def sync_job(
-        self, filenames: Sequence[str], repairs: Sequence[str], rate: int | None, *, dry_run: bool
+        self,
+        filenames: Sequence[str],
+        repairs: Sequence[str],
+        rate: int | None,
+        *,
+        dry_run: bool,
+        keep_rebuilt: bool = False,
     ) -> CopyJob:
         """Return a job that fetches these files, or all, and replaces those of `repairs` that are damaged.
 
+        A file that may be a new build is replaced only if it is named, and never with `keep_rebuilt`.
         `rate` is bytes a second. Raises Conflict and NotFound.
         """
         self.check_may_add()
         files = await self._catalog.files()
         selected = _select(files, await self._resolve_names(files, filenames))
         repairable = set(await self._resolve_names(files, repairs))
+        named = set[str]()
+        if not keep_rebuilt:
+            named = repairable.union(selected if filenames else ())
         if dry_run:
-            return CopyJob(selected, lambda filename: self._check(files[filename], "changed"))
+            return CopyJob(selected, lambda name: self._report(files[name], "changed", is_named=name in named))
 
         async def work(filename: str) -> Outcome | None:
             key = object()
             if rate is not None:
                 self._rates[key] = (filename, rate)  # It also applies to a transfer that is running.
             try:
-                outcome = await self.sync_file(filename, may_repair=filename in repairable)
+                outcome = await self.sync_file(filename, may_repair=filename in repairable, is_named=filename in named)
             finally:
                 self._rates.pop(key, None)
             if outcome is not None and outcome is self.failures.get(filename):
@@ -162,17 +172,17 @@ class CopyService:
 
         return CopyJob(selected, work)
 
-    async def sync_file(self, filename: str, *, may_repair: bool = False) -> Outcome | None:
+    async def sync_file(self, filename: str, *, may_repair: bool = False, is_named: bool = False) -> Outcome | None:
         """Fetch a file if it is missing, or if it is damaged and `may_repair`. Returns None if no record names it."""
         file = (await self._catalog.files()).get(filename)
         if file is None:
             return None
-        copy = await self._checker.check(file, "changed")
+        copy = await self._check(file, "changed", is_named=is_named)
         if not _needs_transfer(copy, may_repair=may_repair):
             return copy.outcome
         async with self.gate.admit(filename):
             try:
-                outcome = await self._restore_or_fetch(file, may_repair=may_repair)
+                outcome = await self._restore_or_fetch(file, may_repair=may_repair, is_named=is_named)
             except CopyFailed as err:
                 # A head that shares the directory may have fetched the file meanwhile.
                 current = await self._checker.check(file, "changed")
@@ -201,21 +211,25 @@ class CopyService:
         resolved = await resolve_typed_names(self._disks, typed, self._live.config.files.root)
         return [name if name in files else relative for name, relative in zip(typed, resolved, strict=True)]
 
-    async def _check(self, file: NamedFile, mode: ReadMode) -> Outcome:
-        return (await self._checker.check(file, mode)).outcome
+    async def _check(self, file: NamedFile, mode: ReadMode, *, is_named: bool) -> Copy:
+        copy = await self._checker.check(file, mode)
+        return copy if is_named else protect_rebuilt(copy)
 
-    async def _restore_or_fetch(self, file: NamedFile, *, may_repair: bool) -> Outcome:
+    async def _report(self, file: NamedFile, mode: ReadMode, *, is_named: bool = False) -> Outcome:
+        return (await self._check(file, mode, is_named=is_named)).outcome
+
+    async def _restore_or_fetch(self, file: NamedFile, *, may_repair: bool, is_named: bool) -> Outcome:
         """Get a file from this head's trash, or else from another head. The caller has passed the gate."""
         name = file.filename
         action = None
-        copy = await self._checker.check(file, "changed")  # It may have arrived during the wait at the gate.
+        copy = await self._check(file, "changed", is_named=is_named)  # It may have arrived during the wait at the gate.
         if copy.state is CopyState.MISSING and await self._trash.restore_referenced([name]):
             copy = await self._checker.check(file, "changed")
             action = CopyAction.RESTORED
             # If it differs, it goes back to the trash: nobody has put it into the store on purpose.
             may_repair = True
         if copy.state is CopyState.MISSING and (entries := await self._store.stat_files([name])):
-            copy = await self._checker.check(file, "changed")  # It may have arrived just now.
+            copy = await self._check(file, "changed", is_named=is_named)  # It may have arrived just now.
             if copy.state is CopyState.MISSING and not entries[0].is_regular:
                 reason = "a link that leads nowhere, or out of the store, has its name. Remove the link"
                 raise CopyFailed(FailureCause.STORE, reason)
@@ -243,7 +257,7 @@ class CopyService:
             if has_had:
                 log.warning("Needed file had vanished", filename=name)
             log.info("File fetched", filename=name, bytes=fetched.status.st_size, head_uid=fetched.source)
-        return replace(await self._check(file, "changed"), action=action, source=fetched.source)
+        return replace(await self._report(file, "changed"), action=action, source=fetched.source)
 
     async def _install(self, copy: Copy, incoming: IncomingFile) -> os.stat_result:
         self.check_may_add()  # Again, because the configuration may have changed during the transfer.

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Literal, TypedDict
+from typing import Annotated, Literal, NotRequired, TypedDict
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 from msgspec.structs import replace
 
 from agent.base.api import basic_endpoints
@@ -79,6 +79,8 @@ class FailureCause(OpenEnum):
     CHANGED = "changed"
     """The file or its record changed during the work."""
     STORE = "store"
+    REBUILT = "rebuilt"
+    """A registered file differs and has a new mtime. Only a sync that names it replaces it."""
 
 
 class CopyAction(OpenEnum):
@@ -168,6 +170,13 @@ class SyncRequest(Struct, frozen=True, forbid_unknown_fields=True):
     filenames: Filenames = ()
     repair: tuple[str, ...] = ()
     rate: Annotated[int, Meta(ge=0, le=2**60)] | None = None
+    keep_rebuilt: Annotated[bool | UnsetType, Meta(description="The names come from a plan, not from a person")] = UNSET
+
+
+class SyncMeta(TypedDict):
+    """`keep_rebuilt` is what a request needs that sends the files of this job back by name."""
+
+    keep_rebuilt: NotRequired[bool]
 
 
 LIST_HOLDERS = Endpoint("GET", "/images/holders", list[FileHolders], meta=HoldersMeta)
@@ -175,6 +184,6 @@ LIST_MISSING = basic_endpoints.LIST_MISSING.typed(list[MissingFile], meta=Missin
 READ_CONTENT = Endpoint("GET", "/head/files/content", bytes)
 LIST_SPARES = Endpoint("GET", "/head/files/spares", list[SpareCopy])
 VERIFY = Endpoint("POST", "/head/files/verify", JobStatus, body=VerifyRequest)
-SYNC = Endpoint("POST", "/head/files/sync", JobStatus, body=SyncRequest)
+SYNC = Endpoint("POST", "/head/files/sync", JobStatus, body=SyncRequest, meta=SyncMeta)
 SHOW_JOB = Endpoint("GET", "/head/files/jobs/{job}", JobStatus)
 CANCEL_JOB = Endpoint("DELETE", "/head/files/jobs/{job}", JobStatus)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import shlex
 import tempfile
 import time
@@ -183,7 +184,10 @@ class History(RuleBasedStateMachine):
     def sync(self, number: int) -> None:
         obtainable = self.anywhere() & set(self.undisputed.items())
         with self.step("sync", number) as head:
-            done = head.ctl("files", "sync", "--yes")
+            done = head.ctl("files", "sync", "--yes", "--json")
+            if left := [file["filename"] for file in json.loads(done.stdout)["files"] if file["cause"] == "rebuilt"]:
+                assert not any(map(is_upload_name, left)), done
+                head.ctl("files", "sync", "--yes", *left)
         assert obtainable <= self.apparent(stored(head)), done
         assert done.returncode != 0 or self.needed <= self.apparent(stored(head)), done
 
@@ -195,6 +199,8 @@ class History(RuleBasedStateMachine):
                     if finding["command"]:
                         words = shlex.split(finding["command"])[1:]
                         head.ctl(*words, *["--yes"] * ("sync" in words))
+                    for command in re.findall("old content back: `cw-headctl (.*?)`", finding["todo"]):
+                        head.ctl(*shlex.split(command), "--yes")
                 for one in self.heads:
                     one.work()
         for version in set().union(*map(stored, self.heads)) & set(self.undisputed.items()):

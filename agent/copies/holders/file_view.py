@@ -46,6 +46,8 @@ class Inventory(Struct, frozen=True):
     """The `present` files that lack evidence. It is a field of its own, because 0.3.0 refuses an unknown `Holding`."""
     outside: frozenset[str] = frozenset()
     """The files, present or not, behind a link that leads out of the store. They are neither read nor sent."""
+    rebuilt: frozenset[str] = frozenset()
+    """The damaged files that may be new builds. Only a sync that names one replaces it."""
 
 
 @dataclass(frozen=True, slots=True)

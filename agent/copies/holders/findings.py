@@ -10,7 +10,7 @@ from functools import partial
 
 from agent.base.clock import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.text.advice import Command, Message, Text, command, ctl, head
+from agent.base.text.advice import Command, Message, Text, command, ctl, head, operands
 from agent.base.text.formatting import format_duration, join_some
 from agent.base.text.remote_advice import direct_to_head
 from agent.copies import compat
@@ -261,15 +261,24 @@ def _check_damaged(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -
 
 
 def _advise_repair(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> tuple[Message, Command | None]:
-    """A file that was rebuilt under its name looks like a corrupt one. Only the administrator can tell them apart."""
+    """Return how the head `uid` repairs these files. Only the administrator can decide about one with a new mtime."""
+    rebuilt = facts.view.inventories.get(uid, Inventory()).rebuilt if facts.view.can_sync else frozenset()
+    clauses = [_advise_rebuilt(facts, uid, file) for file in files if file.filename in rebuilt][:_MAX_REBUILT]
+    sync = None
+    if others := [file for file in files if file.filename not in rebuilt]:
+        todo, sync = _advise_corrupt(facts, uid, others)
+        clauses.insert(0, todo)
+    return Message.join(". And ", clauses), sync
+
+
+def _advise_corrupt(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> tuple[Message, Command | None]:
+    """An upload that was rebuilt under its name looks like a corrupt one, and so does a build that kept its mtime."""
     todo, sync = _advise(facts, uid, files, facts.with_checksum)
     if sync is None:
         return todo, None
     todo = Message("{}. If a file was rebuilt in place, that brings the old content back", todo)
     for file in files[:_MAX_REBUILT]:
-        # With an absolute path, the whole advice would be hidden from other heads.
-        path = f"./{file.filename}" if file.filename.startswith("-") else file.filename
-        if register := _find_upload_command(facts.named.get(file.filename), path):
+        if register := _find_set_command(facts, file):
             todo = Message(
                 "{}. Only if {} was rebuilt on purpose, run this instead, in the store's directory on {}: `{}`",
                 todo,
@@ -278,6 +287,26 @@ def _advise_repair(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -
                 replace(register, on=uid),
             )
     return todo, sync
+
+
+def _advise_rebuilt(facts: HolderFacts, uid: str, file: FileHolders) -> Message:
+    todo = Message("decide about {}, which has a new mtime", file.filename)
+    if register := _find_set_command(facts, file):
+        todo = Message(
+            "{}. To keep the new content, run in the store's directory on {}: `{}`",
+            todo,
+            head(uid),
+            replace(register, on=uid),
+        )
+    sync = _ctl_on(facts.view, uid, "files", "sync", *operands(file.filename))
+    if file.sources:
+        return Message("{}. To bring the old content back: `{}`", todo, sync)
+    return Message("{}. To search the trash of all heads for the old content: `{}`", todo, sync)
+
+
+def _find_set_command(facts: HolderFacts, file: FileHolders, source: str | None = None) -> Command | None:
+    named = facts.named.get(file.filename)
+    return named.build_set_command(source) if named else None
 
 
 def _advise(
@@ -315,7 +344,7 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
     searchable = facts.with_checksum
     if view.can_sync and uid in files[0].damaged:
         searchable = facts.with_spare
-        if upload := _find_upload_command(facts.named.get(files[0].filename)):
+        if upload := _find_set_command(facts, files[0], "FILE"):
             todo = Message(
                 "upload the original again, or a copy of this file if it was changed on purpose: `{}`; the objects: {}",
                 upload,
@@ -326,24 +355,6 @@ def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHol
     if any(view.list_undecided(file.filename) for file in files):
         todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
     return todo
-
-
-def _find_upload_command(file: NamedFile | None, source: str = "FILE") -> Command | None:
-    """Return the command that replaces a file in an object that names it."""
-    for path in sorted(file.fields) if file else ():
-        _kind, uid, name = path.split("/", 2)
-        match name.removesuffix(".filename"):
-            case "content":
-                return ctl("images", "set", uid, "--content", source)
-            case "kernel":
-                return ctl("bootconfigs", "set", uid, "--kernel", source)
-            case "initramfs":
-                return ctl("bootconfigs", "set", uid, "--initramfs", source)
-            case "iso":
-                return ctl("repos", "set", uid, "--iso", source)
-            case _:
-                continue
-    return None
 
 
 def _ctl_on(view: FileView, uid: str, *words: str) -> Command:

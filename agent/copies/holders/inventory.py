@@ -77,8 +77,8 @@ def build_inventory(copies: Mapping[str, Copy], arriving: Container[str], failur
         copy = copies[filename]
         doubt = _find_doubt(copy)
         entry_bytes = len(msgspec.json.encode(filename)) + len(doubt or "")
-        if doubt or copy.is_outside:
-            entry_bytes *= 2  # The name is also in `doubts` or in `outside`.
+        if doubt or copy.is_outside or copy.is_rebuilt:
+            entry_bytes *= 2  # The name is also in `doubts`, `outside` or `rebuilt`.
         total_bytes += entry_bytes
         if total_bytes > MAX_NAME_BYTES:
             break
@@ -96,7 +96,8 @@ def build_inventory(copies: Mapping[str, Copy], arriving: Container[str], failur
         if len(reason) <= MAX_FAILURE_LENGTH and (steps := steps_of(failures[filename])):
             failure_steps[filename] = steps
     outside = frozenset(name for name in files if copies[name].is_outside)
-    return Inventory(files, reasons, failure_steps, doubts, outside)
+    rebuilt = frozenset(name for name in files if copies[name].is_rebuilt)
+    return Inventory(files, reasons, failure_steps, doubts, outside, rebuilt)
 
 
 def _find_holding(copy: Copy, *, is_arriving: bool) -> Holding:

@@ -209,7 +209,7 @@ class CopyChecker:
                 if not is_damaged or self._now() - reading.time > _DAMAGE_RETENTION:
                     unnamed[name] = reading
             elif named[name].checksums and named[name].checksums != reading.recorded:
-                readings[name] = replace(reading, recorded=named[name].checksums)
+                readings[name] = replace(reading, recorded=named[name].checksums, earlier_mtime=reading.intact_mtime)
                 self._is_saved = False
         copies = await self.inspect([NamedFile(filename=name) for name in unnamed])
         for name, copy in copies.items():
@@ -252,7 +252,7 @@ class CopyChecker:
         recorded = file.checksums
         if not recorded and old:
             recorded = old.recorded
-        new = replace(new, recorded=recorded)
+        new = replace(new, recorded=recorded, earlier_mtime=old.intact_mtime if old else None)
         readings[file.filename] = new
         self._is_saved = False
         copy = judge_copy(file, found, new)

@@ -13,6 +13,8 @@ from agent.base.state_file import Timestamp
 from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
+from agent.files.file_entries import format_timestamp
+from agent.files.upload_names import is_upload_name
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
@@ -64,6 +66,13 @@ class CopyReading(Struct, frozen=True):
     failure: ReadFailure | None = None
     recorded: frozenset[Checksum] = frozenset()
     """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""
+    earlier_mtime: int | None = None
+    """`intact_mtime` before this read, or before the objects got these checksums."""
+
+    @property
+    def intact_mtime(self) -> int | None:
+        """The mtime with which the file last had a recorded checksum, if it ever had one."""
+        return self.earlier_mtime if self.recorded.isdisjoint(self.checksums.values()) else self.stamp.mtime
 
     @property
     def checksums(self) -> dict[str, Checksum]:
@@ -102,6 +111,8 @@ class Copy(Struct, frozen=True):
     reason: Text | None = None
     is_outside: bool = False
     """A link takes its name out of the store. No answer to a token may tell whether it exists."""
+    is_rebuilt: bool = False
+    """A repair could replace it, but it is a registered file with a new mtime: somebody may have changed it."""
 
     @property
     def filename(self) -> str:
@@ -146,9 +157,10 @@ def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | Non
     if found is None:
         copy = Copy(file, CopyState.MISSING)
     elif found.stamp is not None:
-        if last is not None and not last.stamp.has_same_content(found.stamp):
-            last = None
-        copy = _judge_regular_file(Copy(file, CopyState.UNREAD, found, last), found.stamp)
+        reading = last if last and last.stamp.has_same_content(found.stamp) else None
+        copy = _judge_regular_file(Copy(file, CopyState.UNREAD, found, reading), found.stamp)
+        if copy.state is CopyState.DAMAGED and _is_rebuilt(file, found.stamp, last):
+            copy = replace(copy, is_rebuilt=True)
     elif file.checksums:
         return Copy(file, CopyState.UNKNOWN, found, None, FailureCause.STORE, "it is no file that the agent may read")
     else:
@@ -161,6 +173,18 @@ def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | Non
         reason = Message("{}, and a repair needs a recorded checksum", copy.reason)
         return replace(copy, cause=FailureCause.NO_CHECKSUM, reason=reason)
     return copy
+
+
+def protect_rebuilt(copy: Copy) -> Copy:
+    """Return the copy, with a cause that blocks its repair if it may be a new build."""
+    if not copy.is_rebuilt:
+        return copy
+    reason = Message("{}. It has a new mtime, so it may be a new build", copy.reason)
+    if register := copy.file.build_set_command():
+        reason = Message("{}. To keep it, run in the store's directory: `{}`", reason, register)
+    sync = ctl("files", "sync", *operands(copy.filename))
+    reason = Message("{}. To replace it from another head: `{}`", reason, sync)
+    return replace(copy, cause=FailureCause.REBUILT, reason=reason)
 
 
 def judge_outside(file: NamedFile, found: FoundFile | None) -> Copy:
@@ -180,6 +204,15 @@ def needs_reading(copy: Copy, now: float) -> bool:
     if last and last.stamp == copy.stamp:
         return not copy.file.algorithms.issubset(last.checksums)
     return bool(copy.file.algorithms)
+
+
+def _is_rebuilt(file: NamedFile, stamp: FileStamp, last: CopyReading | None) -> bool:
+    """Return whether a damaged file may be a new build. A fetched copy never has the recorded mtime."""
+    if file.checksum is None or is_upload_name(file.filename):
+        return False
+    if last and last.intact_mtime == stamp.mtime:
+        return False
+    return format_timestamp(stamp.mtime) not in file.mtimes
 
 
 def _judge_regular_file(copy: Copy, stamp: FileStamp) -> Copy:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence, Set
+from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from agent.base.checksums import Checksum, parse_checksum
-from agent.files.objects.filename_fields import iter_filename_fields
+from agent.base.text.advice import Command, ctl
+from agent.base.text.formatting import rfc3339
+from agent.files.objects.filename_fields import iter_filename_fields, parse_mtime
 from agent.files.objects.links import StoredObject, Target, iter_links, label, targets_of
 from agent.files.upload_names import is_uploaded
 from agent.records.record import Kind
@@ -33,6 +36,8 @@ class NamedFile(Struct, frozen=True, kw_only=True):
     fields: Mapping[str, str] = {}
     """The fields that name it, as `kind/uid/field`, each with the label of its object."""
     priority: int = DEFAULT_PRIORITY
+    mtimes: frozenset[str] = frozenset()
+    """The recorded times, in the form of `rfc3339`."""
 
     @property
     def size(self) -> int | None:
@@ -56,6 +61,25 @@ class NamedFile(Struct, frozen=True, kw_only=True):
             return frozenset([self.checksum])
         return self.checksums
 
+    def build_set_command(self, source: str | None = None) -> Command | None:
+        """Return the command that gives an object the file `source` instead, or else registers this one again."""
+        if source is None:  # With an absolute path, the whole advice would be hidden from other heads.
+            source = f"./{self.filename}" if self.filename.startswith("-") else self.filename
+        for path in sorted(self.fields):
+            _kind, uid, name = path.split("/", 2)
+            match name.removesuffix(".filename"):
+                case "content":
+                    return ctl("images", "set", uid, "--content", source)
+                case "kernel":
+                    return ctl("bootconfigs", "set", uid, "--kernel", source)
+                case "initramfs":
+                    return ctl("bootconfigs", "set", uid, "--initramfs", source)
+                case "iso":
+                    return ctl("repos", "set", uid, "--iso", source)
+                case _:
+                    continue
+        return None
+
 
 class _NamingField(NamedTuple):
     """A field of one object that names a file, and what the object records beside it."""
@@ -64,6 +88,7 @@ class _NamingField(NamedTuple):
     owner: str
     size: int | None
     checksum: Checksum | None
+    mtime: datetime | None
     priority: int
 
 
@@ -76,13 +101,16 @@ def list_named_files(objects: Sequence[StoredObject], root: Path) -> dict[str, N
         for use in iter_filename_fields([record], root):
             reference = record.body.get(use.field.removesuffix(".filename"))
             checksum = None
+            mtime = None
             if isinstance(reference, dict):
                 checksum = parse_checksum(reference.get("chksum"))
+                mtime = parse_mtime(reference.get("mtime"))
             field = _NamingField(
                 path=f"{use.kind}/{use.uid}/{use.field}",
                 owner=f"{use.kind} {label(record)}",
                 size=use.size,
                 checksum=checksum,
+                mtime=mtime,
                 priority=priority,
             )
             fields_by_filename.setdefault(use.filename, []).append(field)
@@ -121,4 +149,5 @@ def _combine(filename: str, fields: Sequence[_NamingField]) -> NamedFile:
         is_uploaded=len(confirmed) == 1,
         fields={field.path: field.owner for field in fields},
         priority=min(field.priority for field in fields),
+        mtimes=frozenset(rfc3339(field.mtime) for field in fields if field.mtime),
     )

@@ -60,7 +60,7 @@ class KnownCopies:
         stamp = next((FileStamp(1, status.size, 0, 0) for status in statuses.values()), None)
         if name in self.differing | self.unread | self.unreadable:
             file = msgspec.structs.replace(file, checksum=recorded, checksums=frozenset([recorded]))
-        last = CopyReading(stamp, Checksum("sha256", "1" * 64)) if name in self.differing else None
+        last = CopyReading(stamp, Checksum("sha256", "1" * 64), earlier_mtime=0) if name in self.differing else None
         if name in self.unreadable:
             last = CopyReading(stamp, None, failure=ReadFailure("Permission denied"))
         return judge_copy(file, stamp and FoundFile(name, stamp), last)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import UNSET
+
 from agent.copies.wire import SYNC, VERIFY, CopyState, SyncRequest, VerifyRequest
 from agent.ctl.commands.files import copy_views as views
 from agent.ctl.commands.files.copy_jobs import JobResult, run_job
@@ -33,7 +35,7 @@ def sync(arguments: Arguments) -> Result[SyncPlan] | Result[Copies]:
             return plan
         if plan.value.repairs:
             arguments.display.confirm("repair the files", plan)
-        job = job.updated(plan.value.filenames, _transfer(arguments, plan.value))
+        job = job.updated(plan.value.filenames, _transfer(arguments, plan.value, job))
     copies = Copies(job.files)
     status = degraded_if(copies.faulty)
     changed = any(file.action for file in copies.files)
@@ -52,9 +54,11 @@ def _plan_sync(arguments: Arguments, dry_run: JobResult) -> Result[SyncPlan]:
     return Result(plan, views.sync_plan, json=as_json, changed=False, to_confirm=frozenset(repairs))
 
 
-def _transfer(arguments: Arguments, plan: SyncPlan) -> JobResult:
+def _transfer(arguments: Arguments, plan: SyncPlan, dry_run: JobResult) -> JobResult:
     replaceable = plan.repairs
     # A missing file can come back from the trash meanwhile, and differ. Only an agreement in advance covers that.
     if arguments.yes and not arguments.no_repair and arguments.display.shown_items is None:
         replaceable = plan.filenames
-    return run_job(arguments.agent, SYNC, SyncRequest(plan.filenames, replaceable, arguments.rate), _SYNC)
+    # A file can also be rebuilt meanwhile. Its name in the plan is not the operator's consent to undo that.
+    body = SyncRequest(plan.filenames, replaceable, arguments.rate, dry_run.meta.get("keep_rebuilt", UNSET))
+    return run_job(arguments.agent, SYNC, body, _SYNC)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from msgspec import Struct
 
@@ -27,6 +28,8 @@ class JobResult(Struct, frozen=True):
 
     files: Sequence[Outcome]
     raw_files: Sequence[object]
+    meta: Mapping[str, Any]
+    """That of the answer which started the job."""
 
     def updated(self, filenames: Iterable[str], later: JobResult) -> JobResult:
         """Replace these files by the result of a later job, which comes last."""
@@ -34,15 +37,16 @@ class JobResult(Struct, frozen=True):
         others = [index for index, file in enumerate(self.files) if file.filename not in replaced]
         files = [self.files[index] for index in others]
         raw_files = [self.raw_files[index] for index in others]
-        return JobResult([*files, *later.files], [*raw_files, *later.raw_files])
+        return JobResult([*files, *later.files], [*raw_files, *later.raw_files], later.meta)
 
 
 def run_job(
-    agent: AgentEndpoint, endpoint: Endpoint[JobStatus, Body], body: Body, doing: str, *, may_draw: bool = True
+    agent: AgentEndpoint, endpoint: Endpoint[JobStatus, Body, Any], body: Body, doing: str, *, may_draw: bool = True
 ) -> JobResult:
     """Start a job, and wait for its end. Ctrl-C ends the job, too. Raises CliError."""
     reply = request(agent, endpoint, body, doing=doing)
     job = reply.data
+    meta = reply.raw_meta
     draws = may_draw and can_redraw(sys.stderr)
     poll = SHOW_JOB.at(job.id)
     if not draws and not agent.timeout:
@@ -63,7 +67,7 @@ def run_job(
     if job.reason:
         with after_changes(job.changed):
             raise CliError(Message("cannot {}: {}", doing, Message.from_steps(job.reason_steps, job.reason)))
-    return JobResult(job.files, reply.raw_data["files"])
+    return JobResult(job.files, reply.raw_data["files"], meta)
 
 
 def _show_step(job: JobStatus, *, draws: bool) -> contextlib.AbstractContextManager[Transfer]:

@@ -147,13 +147,12 @@ class _HeadWatch:
         running = self._jobs.pop(uid, None)
         try:
             if running:
-                reply = request(agent, SHOW_JOB.at(running), doing=doing, timeout=ANSWER_TIMEOUT)
+                job = request(agent, SHOW_JOB.at(running), doing=doing, timeout=ANSWER_TIMEOUT).data
             else:
                 body = SyncRequest(filenames)
-                reply = request(agent, SYNC, body, doing=doing, timeout=ANSWER_TIMEOUT)
+                job = request(agent, SYNC, body, doing=doing, timeout=ANSWER_TIMEOUT).data
         except CliError as err:
             return FetchObstacle(err.reason)
-        job = reply.data
         if job.running:
             self._jobs[uid] = job.id
             return None
