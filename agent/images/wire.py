@@ -55,6 +55,10 @@ class ImageUsage(Struct, frozen=True, kw_only=True):
     """The bytes that this head's disk gets back without it. Files that anything else keeps do not count."""
     file_booted_by: str | None = None
     """A boot configuration that names its file, but not the image."""
+    file_named_by: str | None = None
+    """A menu on this head that names its file."""
+    only_registered: bool = False
+    """It was registered in place, and no boot configuration is known to have used it. Also if it is used or frozen."""
     command: str | None = None
     """The command that deletes it, if it is the platform's."""
     command_steps: tuple[AdviceStep, ...] = ()
@@ -63,6 +67,11 @@ class ImageUsage(Struct, frozen=True, kw_only=True):
     def key(self) -> ImageKey:
         """What identifies it among the images of all sources."""
         return f"{self.source}/{self.uid}"
+
+    @property
+    def is_prunable(self) -> bool:
+        """Whether a prune may take this unused image once it is old enough."""
+        return self.source == "agent" and not (self.file_booted_by or self.file_named_by or self.only_registered)
 
 
 class Share(Struct, frozen=True):
@@ -171,6 +180,8 @@ class UnusedImagesMeta(TypedDict):
 
     images: int
     bytes: int
+    prunable_bytes: NotRequired[int]
+    """The same without the images that a prune leaves however old they are."""
 
 
 class ChangeMeta(TypedDict):

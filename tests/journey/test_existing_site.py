@@ -91,7 +91,7 @@ def test_nothing_is_lost_that_the_nodes_boot(fresh):
     assert not page.unused
 
     unit = Page("how-to/clean-up.md").file("[Service]")
-    head.write("/etc/systemd/system/clusterware-cleanup.service", re.sub(".*images prune.*\n", "", unit))
+    head.write("/etc/systemd/system/clusterware-cleanup.service", unit)
     head.systemctl("start", "clusterware-cleanup.service")
     assert list_files(head) == NEEDED
     assert {file["filename"] for file in head.api("GET", "/head/files/trash").data} == RETIRED

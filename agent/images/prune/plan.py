@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from agent.base.api.wire import steps_of
+from agent.base.text.advice import ctl, operands
 from agent.base.text.formatting import format_duration
 from agent.images.wire import ImageUsage, ImageUser, KeptImage
 from agent.records.record import Kind
 
 CHANGED = "has changed since the plan was made"
 GONE = "does not exist any more"
+ONLY_REGISTERED = "was registered in place, and no boot configuration is known to have used it"
 
 
 def plan_prune(
@@ -26,7 +29,11 @@ def plan_prune(
     due: list[ImageUsage] = []
     kept: list[KeptImage] = []
     for image in wanted:
-        if reason := _keep_reason(image, older_than, shown):
+        reason = _keep_reason(image, older_than, shown)
+        if reason == ONLY_REGISTERED:
+            removal = ctl("images", "rm", *operands(image.name or image.uid))
+            kept.append(KeptImage(image.uid, image.name, reason, image.source, str(removal), steps_of(removal)))
+        elif reason:
             kept.append(KeptImage(image.uid, image.name, reason, image.source, image.command, image.command_steps))
         else:
             due.append(image)
@@ -47,6 +54,8 @@ def _list_parents(images: Sequence[ImageUsage], due: Sequence[ImageUsage]) -> li
             continue
         if all((user.uid, user.field) in children for user in image.used_by):
             reason = f"{use_reason(image.used_by[0])}, and stays for a later prune"
+            if image.only_registered:
+                reason = ONLY_REGISTERED
             parents.append(KeptImage(image.uid, image.name, reason, image.source))
     return parents
 
@@ -59,6 +68,10 @@ def _keep_reason(image: ImageUsage, older_than: float, shown: Mapping[str, int] 
         return "is frozen"
     if image.file_booted_by is not None:
         return file_reason(image.file_booted_by)
+    if image.file_named_by is not None:
+        return menu_reason(image.file_named_by)
+    if image.only_registered:
+        return ONLY_REGISTERED
     if image.source == "platform":
         return "is the platform's"
     if shown is not None and shown[image.uid] != image.revision:
@@ -80,3 +93,8 @@ def use_reason(user: ImageUser) -> str:
 def file_reason(bootconfig: str) -> str:
     """Return why an image stays whose file this boot configuration names."""
     return f"has a file that boot configuration {bootconfig} names"
+
+
+def menu_reason(menu: str) -> str:
+    """Return why an image stays whose file the menu at this path names."""
+    return f"has a file that {menu} names"

@@ -27,6 +27,8 @@ class PrunedImage(Record, frozen=True):
 
     parent_uid: str | None = None
     """The image that had the name in its `parent`. That image can be renamed before the undo."""
+    was_booted: bool = False
+    """It had a boot mark, which goes with its image."""
 
 
 class PrunedRecords:

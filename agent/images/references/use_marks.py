@@ -13,9 +13,11 @@ from typing import Any
 from agent.base.text.forms import normalize_uid
 from agent.files.objects.links import StoredObject
 from agent.files.references.roots.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.images.references.boot_marks import build_boot_mark, list_booted_keys
 from agent.images.references.links import iter_image_links
 from agent.images.references.urls import iter_keys_in_fields
 from agent.records.record import Kind, Record
+from agent.records.record_schema import is_uid
 from agent.records.record_store import Put
 
 ALL_IMAGES = "/"
@@ -52,6 +54,8 @@ def build_change_traces(before: Record, after: dict[str, Any] | None, now: datet
     ended = sorted(find_ended_uses(before, after))
     releases = build_change_releases(before, after, now)
     marks = [build_mark(key, now) for key in ended]
+    # `ImageWatch` marks each use that it sees, also one by name. It can miss a short one.
+    marks += [build_boot_mark(key, now) for key in sorted(list_booted_keys(before).intersection(ended)) if is_uid(key)]
     return [*releases, *marks]
 
 

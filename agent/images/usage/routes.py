@@ -26,7 +26,8 @@ async def list_unused_images(request: RequestContext, usage: UsageService) -> Re
     """List the unused images, also those of the platform, with the space that each would free."""
     report = await usage.report()
     freed = await asyncio.to_thread(report.freed_by, report.unused)
-    return Result(report.unused, meta={"images": len(report.unused), "bytes": freed})
+    prunable = await asyncio.to_thread(report.freed_by, (image for image in report.unused if image.is_prunable))
+    return Result(report.unused, meta={"images": len(report.unused), "bytes": freed, "prunable_bytes": prunable})
 
 
 def routes(usage: UsageService) -> list[Route]:

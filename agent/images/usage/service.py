@@ -17,6 +17,7 @@ from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.disk_space import FileSummary, RemovableFiles
 from agent.files.unused.file_service import FileService
+from agent.files.upload_names import is_upload_name
 from agent.files.wire import UnaskedHead
 from agent.images.usage.image_files import UnusedImageFiles, find_files
 from agent.images.usage.unused_rules import content_of, find_users, key_of, source_of
@@ -91,6 +92,7 @@ def _describe_images(
         source = source_of(image)
         filename = next(iter(content_of(image)), None)
         file = found.get(filename or "", FileSummary())
+        is_registered = source == "agent" and filename is not None and not is_upload_name(filename)
         unused_for = None
         unused_since = None
         frees = None
@@ -100,7 +102,7 @@ def _describe_images(
             unused_for = round(seconds, 3)
             unused_since = rfc3339(now - timedelta(seconds=seconds))
             frees = removable.freed_by(files.only_kept_by({key}))
-            if source == "platform":
+            if source == "platform" and key not in snapshot.named_by:
                 deletion = delete_image_command(image.uid)
         return ImageUsage(
             uid=image.uid,
@@ -116,6 +118,8 @@ def _describe_images(
             unused_since=unused_since,
             frees=frees,
             file_booted_by=snapshot.booted_by.get(key),
+            file_named_by=snapshot.named_by.get(key),
+            only_registered=is_registered and image.uid not in snapshot.ever_booted,
             command=str(deletion) if deletion else None,
             command_steps=steps_of(deletion),
         )

@@ -60,7 +60,7 @@ class ImageInStore(Struct, frozen=True):
     file: str | None = None
     """Differs for each content of its file. None without the file."""
     is_file_booted: bool | None = None
-    """Whether a boot configuration names its file. None without a search."""
+    """Whether a boot configuration or a menu names its file. None without a search."""
     was_named: bool = False
     """A text file has its URL that was referenced a short time ago."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -22,12 +22,13 @@ from agent.files.references.roots.released_names import USE, ReleasedNames, list
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.search_result import SearchTotals
+from agent.images.references.boot_marks import boot_mark_uid, build_boot_mark, find_booted_images, list_marked
 from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
 from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
 from agent.images.rollback.points import point_uid
-from agent.images.usage.image_files import find_booted_by_file
+from agent.images.usage.image_files import find_booted_by_file, find_certainly_booted, find_named_by_menu
 from agent.images.usage.unused_ages import ImageInStore, Observation, UnusedAges, advance
-from agent.images.usage.unused_rules import content_of, find_unused, key_of
+from agent.images.usage.unused_rules import content_of, find_unused, key_of, source_of
 from agent.images.wire import ImageKey
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, RecordStore, split_into_commits
@@ -55,6 +56,10 @@ class ImageSnapshot:
     seconds: Mapping[ImageKey, float]
     booted_by: Mapping[ImageKey, str]
     """After a search, for an unused image whose file a boot configuration names: the name of that one."""
+    named_by: Mapping[ImageKey, str]
+    """After a search, for an unused image whose file a menu names: the path of that one."""
+    ever_booted: Set[str]
+    """The uids of the images that a boot configuration is known to have used."""
     urls: UrlsInFiles
 
 
@@ -125,14 +130,22 @@ class ImageWatch:
             unused = await asyncio.to_thread(find_unused, objects, self._urls)
             members = self._members()
             self.counts = count_objects(objects, len(unused))
-            booted = None
+            booted_by: dict[ImageKey, str] = {}
+            named_by: dict[ImageKey, str] = {}
+            by_file = None
+            booted = await asyncio.to_thread(find_booted_images, objects, self._urls)
             if search:
-                booted = await asyncio.to_thread(find_booted_by_file, unused.values(), search)
+                booted_by = await asyncio.to_thread(find_booted_by_file, unused.values(), search)
+                named_by = await asyncio.to_thread(find_named_by_menu, unused.values(), search)
+                by_file = booted_by.keys() | named_by.keys()
+                if booted_by:
+                    booted |= await asyncio.to_thread(find_certainly_booted, unused.values(), search)
                 if len(members.heads) > 1:
-                    await self._mark_ended_uses(objects, {unused[key].uid for key in booted})
+                    await self._mark_ended_uses(objects, {unused[key].uid for key in by_file})
             # Read the marks after the objects, so that they include each use that had ended by then.
             releases = await list_releases(self._store, with_marks=True)
-            in_store = await self._inspect_store(unused, booted)
+            marked = list_marked(releases)
+            in_store = await self._inspect_store(unused, by_file)
             has_old_head = any(map(compat.runs_0_2, members.heads.values()))
             observation = Observation(
                 self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head
@@ -154,9 +167,17 @@ class ImageWatch:
                 self._is_watching = True
                 if ages.images or before.images or not self._is_saved:
                     await self._save(ages)
+                await self._mark_booted(objects, booted - marked)
                 await self._delete_orphaned_marks(objects, releases)
             seconds = {key: age.seconds for key, age in ages.images.items()}
-            return ImageSnapshot(objects, unused, seconds, booted or {}, self._urls)
+            return ImageSnapshot(objects, unused, seconds, booted_by, named_by, marked | booted, self._urls)
+
+    async def _mark_booted(self, objects: Sequence[StoredObject], uids: Set[str]) -> None:
+        """Write the boot marks of those images with these uids that are the agent's."""
+        own = (image.uid for image in objects if image.uid in uids and source_of(image) == "agent")
+        with suppress(AgentError):  # The next observation tries again.
+            for batch in split_into_commits(build_boot_mark(uid, self._clock.now()) for uid in sorted(set(own))):
+                await self._store.commit(*batch)
 
     async def _mark_ended_uses(self, objects: Sequence[StoredObject], booted: set[str]) -> None:
         """Tell the other heads when a text file stops using an image. They may not have the file."""
@@ -234,8 +255,13 @@ class ImageWatch:
             marked -= await asyncio.to_thread(_collect_uids_and_names, objects)
         gone = [mark_uid(key) for key in marked]
         for release in releases:
-            if release.why == USE and release.uid and not await self._store.get(Kind.BOOTCONFIG, release.uid):
+            is_point = release.why == USE and release.kind == Kind.BOOTCONFIG
+            if is_point and release.uid and not await self._store.get(Kind.BOOTCONFIG, release.uid):
                 gone.append(point_uid(release.uid))
+        # An image that `objects` lack may be newer than they are.
+        for uid in list_marked(releases) - {stored_object.uid for stored_object in objects}:
+            if not await self._store.get(Kind.IMAGE, uid):
+                gone.append(boot_mark_uid(uid))
         deletions = []
         for uid in gone:
             if mark := await self._store.get(Kind.RELEASE, uid):

@@ -106,6 +106,8 @@ async def test_the_screens_lead_to_each_command_and_destroy_nothing_for_a_guess(
     guessed = put_distribution(local, "el7", 5)
     put_sized(local, "old.img", 12)
     await local.data("POST", "/images", {"name": "former", "content": {"filename": "old.img"}})
+    await local.data("POST", "/bootconfigs", {"name": "former", "image": "former"})
+    await local.data("DELETE", "/bootconfig/former")
     (local.store / "el7/.treeinfo").unlink()
     await boot_menu(local, "LABEL el7\n")
 

@@ -99,7 +99,7 @@ async def test_a_removal_waits_and_spares_what_the_slow_head_needs(heads, slow, 
 
 async def test_a_prune_waits_for_the_slow_head(heads, slow):
     one, two = heads
-    await one.add_image("gpu")
+    await one.add_retired_image("gpu")
     await one.wait(2 * DAY)
     (two.store / "node.ks").write_text("liveimg --url=https://head:52390/image/gpu/content\n")
     prune = await slow.start(one.data("POST", "/images/prune", {"older_than": "1d"}))

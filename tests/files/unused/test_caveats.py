@@ -67,7 +67,7 @@ async def test_boot_loaders_need_keep_if_the_store_is_the_tftp_root(head):
 
 @pytest.mark.release
 async def test_a_full_disk_shortens_the_undo_in_each_plan_and_result(head):
-    await head.add_image("one")
+    await head.add_retired_image("one")
     await head.wait(2 * DAY)
     for words in (("files", "rm"), ("images", "prune", "--older-than", "1d")):
         head.set("files", trash_watermark=100.0)

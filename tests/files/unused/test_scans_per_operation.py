@@ -103,7 +103,7 @@ async def test_the_searches_of_a_prune_do_not_grow_with_the_images(tmp_path, cou
     async with image_site(tmp_path) as head:
         await head.use_platform(note_reading)  # Each search reads it once.
         for number in range(count):
-            await head.add_image(f"image{number}")
+            await head.add_retired_image(f"image{number}")
         await head.wait(2 * HOUR)
         readings.clear()
         await head.data("POST", "/images/prune", {"older_than": "1h"})

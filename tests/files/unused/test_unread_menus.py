@@ -420,7 +420,7 @@ class _Source:
 
 
 async def test_a_prune_keeps_its_images(head):
-    uid = await head.add_image("retired")
+    uid = await head.add_retired_image("retired")
     await head.wait(2 * DAY)
     arrange(head, "chmod 0 pxelinux.cfg/default")
     for query in ("?dry_run=1", ""):

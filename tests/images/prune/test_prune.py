@@ -24,10 +24,10 @@ async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
     """The images `a` and `b` have been unused for 31 days, and `young` for 29."""
     async with image_site(tmp_path) as site:
         for name in ("a", "b", "booted"):
-            await site.add_image(name, description=f"the {name}")
+            await site.add_retired_image(name, description=f"the {name}")
         await site.add_bootconfig("boot", image="booted")
         await site.wait(2 * DAY)
-        await site.add_image("young")
+        await site.add_retired_image("young")
         await site.wait(29 * DAY)
         yield site
 
@@ -190,7 +190,7 @@ class LosingStore(MemoryStore):
 
 async def test_a_deletion_with_an_unknown_outcome_names_the_undo(tmp_path: Path) -> None:
     async with image_site(tmp_path, LosingStore()) as site:
-        await site.add_image("a")
+        await site.add_retired_image("a")
         failure = await site.answer("POST", "/images/prune", {"older_than": 0}, 503)
         assert (failure["code"], await site.image_names()) == ("partly-pruned", [])
         await site.answer("POST", "/images/restore", {"prune": failure["reason"].split()[-1]})
@@ -223,7 +223,7 @@ async def test_the_undo_brings_back_only_the_pruned_images_and_their_files_from_
 
 async def test_the_undo_leaves_a_new_image_with_the_same_name(site: ImageSite) -> None:
     undo = {"prune": (await prune(site))["prune"]}
-    uid = await site.add_image("a")
+    uid = await site.add_retired_image("a")
     result = (await site.answer("POST", "/images/restore", undo))["data"]
     assert (names(result["images"]), names(result["kept"])) == (["b"], ["a"])
     assert (await site.objects[Kind.IMAGE].get("a")).uid == uid

@@ -37,7 +37,7 @@ async def prune(site: ImageSite) -> Any:
 async def test_a_prune_and_its_undo_in_a_cluster(one_etcd: Etcd, tmp_path: Path) -> None:
     async with head(one_etcd, tmp_path, 1) as one, head(one_etcd, tmp_path, 2) as two:
         for name in ("brief", "old"):
-            await one.add_image(name)
+            await one.add_retired_image(name)
             two.write(f"{name}.img")
         await one.wait(40 * DAY)
         await eventually(two.image_names, lambda names: names == ["brief", "old"])
@@ -61,7 +61,7 @@ async def test_a_text_file_that_only_another_head_has_uses_an_image(tmp_path: Pa
     records = MemoryStore(backend="etcd")
     async with image_site(tmp_path, records, 1) as one, image_site(tmp_path, records, 2) as two:
         await one.agent.registry.load()
-        await one.add_image("install")
+        await one.add_retired_image("install")
         await one.add_bootconfig("n", cmdline="inst.ks=http://head2/store/node.ks")
         (two.store / "node.ks").write_text("liveimg --url=http://head2/image/install/content")
         await one.wait(40 * DAY)
@@ -82,7 +82,7 @@ async def test_every_head_may_prune_from_the_same_timer(tmp_path):
     records = MemoryStore(backend="etcd")
     async with image_site(tmp_path, records, 1) as one, image_site(tmp_path, records, 2) as two:
         await one.agent.registry.load()
-        image = await one.add_image("old")
+        image = await one.add_retired_image("old")
         await one.wait(40 * DAY)
         two.clock.move(40 * DAY)
         with log_lines() as lines:

@@ -29,7 +29,7 @@ __all__ = ["records"]
 async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[ImageSite]:
     """The image `a` is unused."""
     async with image_site(tmp_path, records) as site:
-        await site.add_image("a")
+        await site.add_retired_image("a")
         yield site
 
 
@@ -81,7 +81,7 @@ async def test_a_prune_that_has_lost_the_lock_deletes_nothing(site: ImageSite, r
 
 async def test_a_long_prune_renews_the_lock_between_its_checks(site: ImageSite, records: InterleavedStore) -> None:
     for number in range(49):
-        await site.add_image(f"i{number}", content=None)
+        await site.add_retired_image(f"i{number}", content=None)
     records.race("after commit", Kind.IMAGE, records.take_lock)
     with pytest.raises(Conflict, match="49 of 50 images are pruned"):
         await prune(make_pruner(site))
@@ -247,7 +247,7 @@ async def test_the_plan_reads_the_new_texts_of_other_heads(
 
 
 async def test_a_frozen_parent_is_not_promised_to_a_later_prune(site: ImageSite) -> None:
-    await site.add_image("parent", frozen=True)
+    await site.add_retired_image("parent", frozen=True)
     await site.objects[Kind.IMAGE].patch("a", {"parent": "parent"})
     assert reasons(await prune(make_pruner(site))) == []
     assert await site.image_names() == ["parent"]

@@ -187,7 +187,7 @@ async def test_each_step_that_destroys_a_former_kernel_names_the_rollback(site):
 
 @pytest.mark.release
 async def test_a_prune_names_the_rollback_that_needs_its_image(site):
-    await site.add_image("unrelated")
+    await site.add_retired_image("unrelated")
     await site.wait(DAY)
 
     for path in ("/images/prune?dry_run=1", "/images/prune"):

@@ -126,11 +126,12 @@ async def test_the_use_of_another_image_does_not_count_and_its_mark_goes_with_it
     await site.objects[Kind.BOOTCONFIG].delete("old")
     assert await days(site) == 40
     await site.references.recently_released()
-    (mark,) = await site.records.list_records(Kind.RELEASE)
-    assert mark.body.keys() == {"at", "why", "kind", "name"}, "version 0.2.0 must be able to read it"
+    marks = await site.records.list_records(Kind.RELEASE)
+    forms = sorted(sorted(mark.body) for mark in marks)
+    assert forms == [["at", "kind", "name", "why"], ["at", "kind", "uid", "why"]], "version 0.2.0 must read them"
     await site.objects[Kind.IMAGE].delete("other")
     await site.watch.observe()
-    assert await site.records.get(Kind.RELEASE, mark.uid) is None
+    assert [await site.records.get(Kind.RELEASE, mark.uid) for mark in marks] == [None, None]
 
 
 async def test_a_restored_backup_starts_the_age_again_once(site: ImageSite) -> None:

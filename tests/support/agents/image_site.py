@@ -14,6 +14,7 @@ from agent.config import load
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
 from agent.images.objects.record_collections import object_records
+from agent.images.references.boot_marks import build_boot_mark
 from agent.images.usage.watch import ImageWatch
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
@@ -95,6 +96,12 @@ class ImageSite(LocalHead):
             self.write(f"{name}.img", blocks)
         body = {"name": name, "content": {"filename": f"{name}.img"}, **fields}
         return (await self.objects[Kind.IMAGE].create(body)).uid
+
+    async def add_retired_image(self, name: str, blocks: int = 1, **fields: Any) -> str:
+        """Add an image that a boot configuration has used, so that a prune may take it. Returns its uid."""
+        uid = await self.add_image(name, blocks, **fields)
+        await self.records.commit(build_boot_mark(uid, self.clock.now()))
+        return uid
 
     async def add_bootconfig(self, name: str, **fields: Any) -> None:
         """Add a boot configuration."""

@@ -156,7 +156,7 @@ async def test_emptying_the_trash_counts_only_the_files_that_went(head):
 async def test_a_prune_and_its_undo_count_what_they_skip(tmp_path):
     async with image_site(tmp_path) as site:
         for name in ("one", "two", "used"):
-            await site.add_image(name)
+            await site.add_retired_image(name)
         await site.wait(40 * DAY)
         plan = await site.data("POST", "/images/prune?dry_run=1", {"older_than": "30d"})
         await site.add_bootconfig("gpu", image="used")

@@ -67,6 +67,8 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         new = {"name": "new", "content": {"filename": "new.img"}, "description": "from a.tar and b.tar"}
         await head.answer("POST", "/images", new)
         await head.answer("POST", "/images", {"name": "ours"})
+        await head.answer("POST", "/bootconfigs", {"name": "former", "image": OLD})
+        await head.answer("DELETE", "/bootconfig/former")
         await head.answer("POST", "/bootconfigs", {"name": "compute", "image": "new"})
 
         listed = rows(await run(head, "images"))

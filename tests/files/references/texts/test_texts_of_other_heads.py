@@ -57,7 +57,7 @@ async def test_what_keep_protects_on_another_head_keeps_files_here(heads) -> Non
 
 async def test_the_last_answer_of_a_head_that_is_off_counts_also_after_a_restart(heads) -> None:
     one, two = heads
-    await one.add_image("gpu")
+    await one.add_retired_image("gpu")
     (two.store / "node.ks").write_text(f"liveimg --url={URL}/root.img\ncurl http://head/api/v1/image/gpu/content\n")
     await one.references.ask_other_heads()
     await two.stop()

@@ -30,7 +30,8 @@ def _list_unused(agent: AgentEndpoint) -> Result[UnusedImages]:
     reply = request(agent, LIST_UNUSED_IMAGES, doing="list the unused images")
     images = reply.data
     freed_bytes = reply.meta["bytes"] if images else 0
-    unused = UnusedImages(images, freed_bytes, has_quorum=reply.stale_seconds is None)
+    prunable_bytes = reply.meta.get("prunable_bytes", freed_bytes) if images else 0
+    unused = UnusedImages(images, freed_bytes, prunable_bytes, has_quorum=reply.stale_seconds is None)
     return Result(unused, views.unused_images, json=reply.raw_data)
 
 

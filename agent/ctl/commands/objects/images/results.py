@@ -56,4 +56,6 @@ class UnusedImages(Struct, frozen=True):
 
     images: Sequence[ImageUsage]
     freed_bytes: int
+    prunable_bytes: int
+    """The part of them that prunes can free."""
     has_quorum: bool

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl, operands
 from agent.base.text.formatting import format_bytes, format_duration, join_some
 from agent.ctl.commands.objects.formats import format_size, recorded_time
 from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
@@ -53,8 +53,8 @@ def _format_usage(image: ImageUsage) -> str:
     if image.unused_for is None:
         users = dict.fromkeys(map(_format_user, image.used_by))
         return join_some(list(users)) or "none (frozen)"
-    if image.file_booted_by:
-        return f"{image.file_booted_by} (only its file)"
+    if user := image.file_booted_by or image.file_named_by:
+        return f"{user} (only its file)"
     return f"unused for {format_duration(image.unused_for)}"
 
 
@@ -87,14 +87,22 @@ def unused_images(unused: UnusedImages) -> Iterator[Block]:
     for image in images:
         if image.file_booted_by:
             yield f"Boot configuration {image.file_booted_by} names the file of {_label(image)}."
+        elif image.file_named_by:
+            yield f"{image.file_named_by} names the file of {_label(image)}."
+        elif image.only_registered:
+            removal = ctl("images", "rm", *operands(_label(image)))
+            yield Message("A prune leaves {}, which was only registered. To delete it, run: {}", _label(image), removal)
     for image in images:
         if image.command and not image.file_booted_by:
             deletion = Message.from_steps(image.command_steps, image.command)
             yield Message("To delete the platform's {}, run: {}", image.name or image.uid, deletion)
     total = f"{format_count(len(images), 'unused image')}, {format_bytes(unused.freed_bytes)} to free."
-    if all(image.source != "agent" for image in images):
+    if not any(image.is_prunable for image in images):
         yield total
-    elif unused.has_quorum:
+        return
+    if unused.prunable_bytes < unused.freed_bytes:
+        total += f" A prune can free up to {format_bytes(unused.prunable_bytes)}."
+    if unused.has_quorum:
         yield Message("{} To delete the old ones: {}", total, ctl("images", "prune", "--older-than", "30d"))
     else:
         yield Message("{} {}", total, NO_REMOVAL_WITHOUT_QUORUM)
