@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.copies.local.checker import READINGS_FILE
 from agent.ctl.display.errors import ExitStatus
 from tests.copies.three_heads import StoreHead, three_heads
 from tests.support.ctl.running import ctl
@@ -88,6 +89,16 @@ def test_a_file_that_rots_is_repaired(heads: list[StoreHead], number: int) -> No
     read_again_after_a_restart(head)
     assert head.ctl("files", "sync", "--yes").returncode == 0
     assert (head.root / NAME).read_bytes() == OLD
+
+
+def test_without_a_reading_the_recorded_mtime_shows_the_rot(heads: list[StoreHead]) -> None:
+    one = heads[0]
+    one.stop()
+    (one.head.state / READINGS_FILE).unlink(missing_ok=True)
+    rot(one.root / NAME)
+    one.start()
+    assert one.ctl("files", "sync", "--yes").returncode == 0
+    assert (one.root / NAME).read_bytes() == OLD
 
 
 def test_the_registered_rebuild_replaces_the_old_build_on_the_other_heads(heads: list[StoreHead]) -> None:

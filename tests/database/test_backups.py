@@ -225,6 +225,20 @@ async def test_the_backup_before_a_restore_replaces_no_other(services: DatabaseS
     assert set(await services.backups.list_backups()) == {*old, restored.backup}
 
 
+async def test_a_restore_without_a_quorum_leaves_no_backup_of_stale_records(services: DatabaseServices) -> None:
+    class Minority(MemoryStore):
+        has_quorum = False
+
+        @override
+        async def restore(self, *_: object) -> Path:
+            raise Unavailable("no quorum")
+
+    made = await services.backups.create()
+    with pytest.raises(Unavailable, match="no quorum"):
+        await services.make_backups(Minority()).restore(made.name)
+    assert await services.backups.list_backups() == [made]
+
+
 async def test_a_restore_goes_on_if_its_backup_fails(services: DatabaseServices) -> None:
     class Full(MemoryStore):
         @override

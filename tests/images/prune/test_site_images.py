@@ -86,14 +86,17 @@ async def test_a_use_that_no_head_has_seen_outlasts_a_rename_a_clean_and_a_resta
     [
         ({"cmdline": "root=live:http://head/image/a/content"}, True),
         ({"cmdline": "root=live:http://head/image/${name}/content"}, False),
-        ({"cmdline": "root=/a.img"}, True),
+        ({"cmdline": "root=/images/a.img"}, True),
         ({"cmdline": "inst.ks=/node.ks"}, True),
-        ({"cmdline": "root=/${name}.img"}, False),
+        ({"cmdline": "root=/images/${name}.img"}, False),
+        ({"cmdline": "root=http://head/elsewhere/a.img"}, False),
+        ({"cmdline": "inst.repo=http://head/images/"}, False),
         ({"description": "not http://head/image/a/content or a.img"}, False),
     ],
 )
 async def test_only_a_certain_use_counts(site: ImageSite, fields: dict[str, str], *, is_use: bool) -> None:
-    await site.add_image("a")
+    site.write("images/a.img")
+    await site.add_image("a", content={"filename": "images/a.img"})
     (site.store / "node.ks").write_text("liveimg --url=http://head/image/a/content")
     await site.add_bootconfig("n", **fields)
     await site.data("GET", "/images/usage")
@@ -117,6 +120,16 @@ async def test_the_mark_of_a_use_goes_with_its_image_and_returns_with_it(site: I
     await site.watch.observe()
     assert await site.records.get(Kind.RELEASE, boot_mark_uid(uid)) is None
     await site.data("POST", "/images/restore", {"prune": done["prune"]})
+    assert await prune(site) == (["a"], {})
+
+
+async def test_the_mark_of_an_image_that_is_newer_than_the_observation_stays(site: ImageSite) -> None:
+    async def add_once() -> None:
+        if not await site.objects[Kind.IMAGE].has("a"):
+            await site.add_retired_image("a")
+
+    await site.use_platform(add_once)
+    await site.watch.observe()
     assert await prune(site) == (["a"], {})
 
 
