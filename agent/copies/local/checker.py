@@ -268,7 +268,7 @@ class CopyChecker:
         new = replace(new, recorded=recorded)
         if old:
             named_in = old.named_in if old.stamp.has_same_content(new.stamp) else None
-            new = replace(new, named_in=named_in, lost_by=old.lost_by)
+            new = replace(new, named_in=named_in, lost_by=old.lost_by, earlier_mtime=old.intact_mtime)
         elif is_upload_name(file.filename) and not file.fields and not is_written:
             new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
         readings[file.filename] = new
@@ -323,7 +323,9 @@ def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReadi
         reading = CopyReading(copy.stamp, None, recorded=last.recorded)  # Without a checksum, nothing reads it.
     if reading is None:
         return None
-    reading = replace(reading, recorded=checksums or reading.recorded, named_in=cluster, lost_by=None)
+    if checksums and checksums != reading.recorded:
+        reading = replace(reading, recorded=checksums, earlier_mtime=reading.intact_mtime)
+    reading = replace(reading, named_in=cluster, lost_by=None)
     return reading if reading != last else None
 
 
