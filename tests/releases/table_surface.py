@@ -26,7 +26,8 @@ _HEADER = re.compile(rf"(?m)^{_COLUMN}(?:  +{_COLUMN})+$")
 _SETUP = (
     "images add booted {store}/booted",
     "images add unused {store}/unused",
-    "bootconfigs add boot --image booted",
+    "bootconfigs add boot --image unused",
+    "bootconfigs set boot --image booted",
     "repos add repo --iso {store}/lost",
     "token --lifespan 1h --permissions HeadsRead",
     "database backup",
