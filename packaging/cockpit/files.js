@@ -1,15 +1,15 @@
 // The unused files of the head's store, and its trash, the largest files first.
-import { button, code, confirm, count, element, message, renderTable, size, time, render } from "./elements.js";
+import { button, confirm, count, element, message, renderTable, size, time, render } from "./elements.js";
 
 const SHOWN = 100;
+const TITLES = ["", "File", "Kind", "Size", "Modified"];
 const $ = id => document.getElementById(id);
-const selected = () => [...document.querySelectorAll("#unused td input:checked")].map(box => box.value);
+const selected = () => [...document.querySelectorAll(":is(#unused, #unmanaged) td input:checked")].map(box => box.value);
 
 // Resolves to whether both lists could be read.
 export async function renderFiles(agent, perform, nameOf) {
     const areRead = await Promise.all([
-        list(agent, nameOf, "/head/files/unused", $("unused"), $("unused-size"), ["", "File", "Kind", "Size", "Modified"],
-            file => [checkbox(file), file.filename, file.kind, size(file.size), time(file.modified)],
+        list(agent, nameOf, "/head/files/unused", $("unused"), $("unused-size"), TITLES, fileCells,
             "A cleanup would remove nothing.", renderUnmanaged),
         list(agent, nameOf, "/head/files/trash", $("trash"), $("trash-size"), ["File", "Size", "Removed", ""],
             file => [file.filename, size(file.size), time(file.removed), restore(file, perform)], "The trash is empty."),
@@ -21,6 +21,8 @@ export async function renderFiles(agent, perform, nameOf) {
 const checkbox = ({ filename }) =>
     element("input", { type: "checkbox", value: filename, "aria-label": filename, onchange: renderRemove });
 
+const fileCells = file => [checkbox(file), file.filename, file.kind, size(file.size), time(file.modified)];
+
 const restore = ({ filename, slot }, perform) => button("Restore", filename, () =>
     perform(`restore ${filename}`, "POST", "/head/files/restore", { filenames: [filename], slot }));
 
@@ -30,10 +32,7 @@ async function list(agent, nameOf, path, table, total, titles, cells, empty, ren
         const { data, meta } = await agent.request("GET", path);
         if (agent.head !== head)
             return false;
-        const rows = data.sort((a, b) => b.size - a.size).slice(0, SHOWN).map(file => ({ cells: cells(file) }));
-        renderTable(table, titles, rows, empty);
-        const more = data.length > SHOWN ? `, the ${SHOWN} largest are shown` : "";
-        total.textContent = data.length ? `${count(meta.files, "file")}, ${size(meta.bytes)}${more}` : "";
+        renderFileTable(table, total, titles, cells, empty, data, meta);
         renderMeta(meta);
         return true;
     } catch (error) {
@@ -44,17 +43,21 @@ async function list(agent, nameOf, path, table, total, titles, cells, empty, ren
     }
 }
 
-function renderUnmanaged({ unmanaged }) {
-    $("unmanaged").hidden = !unmanaged?.files;
-    if (unmanaged?.files)
-        render($("unmanaged"), element("span", {},
-            `Files of the site, which no cleanup takes: ${count(unmanaged.files, "file")}, ${size(unmanaged.bytes)}. `,
-            "To see them, run this on that head: ", code("cw-headctl files unused")));
+function renderFileTable(table, total, titles, cells, empty, files, totals) {
+    const rows = files.sort((a, b) => b.size - a.size).slice(0, SHOWN).map(file => ({ cells: cells(file) }));
+    renderTable(table, titles, rows, empty);
+    const more = totals.files > SHOWN ? `, the ${SHOWN} largest are shown` : "";
+    total.textContent = files.length ? `${count(totals.files, "file")}, ${size(totals.bytes)}${more}` : "";
+}
+
+function renderUnmanaged({ unmanaged = { files: 0, largest: [] } }) {
+    $("of-site").hidden = !unmanaged.files;
+    renderFileTable($("unmanaged"), $("unmanaged-size"), TITLES, fileCells, "", unmanaged.largest, unmanaged);
 }
 
 function renderRemove() {
     const files = selected().length;
-    $("remove").disabled = !document.querySelector("#unused input");
+    $("remove").disabled = !files && !document.querySelector("#unused input");
     $("remove").textContent = `Move ${files ? count(files, "file") : "all"} to the trash`;
 }
 

@@ -139,6 +139,11 @@ def test_a_finding_can_be_ignored_and_counted_again(page: Page, head: Head) -> N
 
 def test_a_file_is_removed_and_restored(page: Page, head: Head) -> None:
     file = head.path(head.store) / "rescue.iso"
+    unmanaged = head.api("GET", "/head/files/unused").body["meta"]["unmanaged"]
+    expect(page.locator("#unmanaged")).to_contain_text("rescue.iso")
+    expect(page.locator("#unmanaged-size")).to_have_text(re.compile(rf"^{unmanaged['files']} files?, [\d.]+ \w?i?B$"))
+    expect(page.locator("#unused")).not_to_contain_text("rescue.iso")
+    page.screenshot(path=CHECKOUT / "build/cockpit-files.png", full_page=True)
     page.get_by_role("checkbox", name="rescue.iso").check()
     click(page, "Move 1 file to the trash")
     confirm(page)
