@@ -14,17 +14,18 @@ from msgspec.structs import replace
 
 from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
+from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.base.jobs.exclusion import Claim, Exclusion
 from agent.base.text.advice import Message, Worded, ctl
-from agent.base.text.formatting import rfc3339
+from agent.base.text.formatting import format_bytes, rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
 from agent.database.packed_backups import describe_non_backup
 from agent.database.wire import RestorePlan, RestoreResult
-from agent.files.references.roots.released_names import build_restore_releases, is_like_filename
+from agent.files.references.roots.released_names import ALL_IMAGES, build_restore_releases, is_like_filename
 from agent.images import compat
-from agent.images.references.use_marks import ALL_IMAGES, build_mark
+from agent.images.references.use_marks import build_mark
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import Put, RecordStore
@@ -221,7 +222,7 @@ class BackupManager:
     async def _write_before_restore(self, name: str, content: bytes | None) -> Backup | None:
         """Back up the present records, unless they are unreadable or stale. Leave room for the restore.
 
-        Surplus backups stay until the next backup, because the operator may be trying one after another.
+        No other backup goes for it, because the operator may be trying one after another.
         """
         try:
             await read_objects(self._store)
@@ -233,8 +234,17 @@ class BackupManager:
         present_size = await self._store.backup_size()
         # A restore writes the new database of a single head, or a copy of a cluster's old one.
         needed = present_size + max(present_size, source_size) + len(content or b"")
-        select = partial(self._directory.select_to_free_space, needed, self._is_valid, spared=name)
-        return await self._write_file(partial(self._disks.backup.attempt, "write a backup", select), keep=True)
+
+        async def check_room() -> list[Backup]:
+            disk = await self._disks.backup.attempt("write a backup", partial(read_disk_usage, self._directory.path))
+            if disk.size and disk.free < needed:
+                raise Unavailable(
+                    f"cannot write a backup: with the restore, it needs up to {format_bytes(needed)}, and the disk of "
+                    f"the state directory has {format_bytes(disk.free)} free"
+                )
+            return []
+
+        return await self._write_file(check_room, keep=True)
 
     async def _read_restorable(self, name: str, content: bytes | None) -> list[Record]:
         """Return the records of a backup that can be restored. Raises the errors of `restore`."""

@@ -19,8 +19,10 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
     files: dict[str, float] = {}
     sizes: dict[str, float] = {}
     if scan.last_success is not None:
-        files |= {"referenced": scan.referenced, "unused": scan.unused, "unmanaged": scan.unmanaged, "kept": scan.kept}
-        sizes |= {"unused": scan.unused_bytes, "unmanaged": scan.unmanaged_bytes}
+        files |= {"referenced": scan.referenced, "kept": scan.kept}
+        for state, counted in (("unused", scan.unused), ("unmanaged", scan.unmanaged)):
+            files[state] = counted.files
+            sizes[state] = counted.bytes
     if trash.disk_usage is not None:
         files["trash"], sizes["trash"] = trash.content.files, trash.content.bytes
     yield gauge(

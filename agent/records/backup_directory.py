@@ -147,12 +147,11 @@ class BackupDirectory:
             file.write(content)
 
     def select_to_free_space(
-        self, needed: int, is_valid: BackupCheck, free_share: float = 0.0, *, also_kept: bool = False, spared: str = ""
+        self, needed: int, is_valid: BackupCheck, free_share: float = 0.0, *, also_kept: bool = False
     ) -> list[Backup]:
         """Return the backups to remove so that a new one of `needed` bytes has room, and this share stays free.
 
-        Backups with `kept_until` are among them only with `also_kept`, and the one named `spared` never is.
-        Raises Unavailable if there is not enough room.
+        Backups with `kept_until` are among them only with `also_kept`. Raises Unavailable if there is not enough room.
         """
         disk = read_disk_usage(self.path)
         reserve = int(free_share * disk.size)
@@ -160,7 +159,7 @@ class BackupDirectory:
             return []
         backups = self.list_backups()
         valid = next((backup for backup in backups if is_valid(self.path / backup.name)), None)
-        removable = [backup for backup in backups if backup.name != spared and (also_kept or not backup.kept_until)]
+        removable = [backup for backup in backups if also_kept or not backup.kept_until]
         selected = select_oldest_to_free_space(removable, needed + reserve - disk.free, valid)
         if not selected:
             occupied = sum(backup.bytes for backup in backups)

@@ -28,7 +28,7 @@ from agent.doctor.finding import warning
 from agent.doctor.metrics import finding_metrics
 from agent.files.metrics import file_metrics
 from agent.files.trash.outcomes import FileTotals
-from agent.files.unused.search_result import SearchTotals
+from agent.files.unused.search_totals import SearchTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
 from agent.heartbeat.metrics import heartbeat_metrics

@@ -69,7 +69,7 @@ async def test_scans_and_failed_scans_are_counted() -> None:
     await setup.service.find_unused()
     past = setup.service.totals
     assert (past.succeeded, past.failed, past.scanned) == (1, 0, 3)
-    assert (past.referenced, past.unused, past.unused_bytes, past.kept) == (1, 1, 4096, 1)
+    assert (past.referenced, past.unused.files, past.unused.bytes, past.kept) == (1, 1, 4096, 1)
     assert past.last_success == clock.monotonic()
     references.away = "a head is down"
     with pytest.raises(Unavailable):

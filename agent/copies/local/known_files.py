@@ -24,7 +24,7 @@ class KnownFiles:
 
     async def read_history(self) -> RecordHistory:
         """Return the history. Call this after reading the objects, so that it explains each one that is gone."""
-        return RecordHistory(self._members().cluster, await list_releases(self._records))
+        return RecordHistory(self._members().cluster, await list_releases(self._records, with_marks=True))
 
     async def list_files(self) -> dict[str, KnownFile]:
         """Return the files. The result holds only for those that no object names, also before the scrubber has run."""

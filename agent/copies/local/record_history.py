@@ -7,7 +7,7 @@ from functools import cached_property
 
 from agent.copies.local.copy_state import CopyReading, Loss
 from agent.files.objects.filename_fields import possible_paths
-from agent.files.references.roots.released_names import ReleasedNames
+from agent.files.references.roots.released_names import ALL_IMAGES, ReleasedNames
 
 
 class RecordHistory:
@@ -27,12 +27,20 @@ class RecordHistory:
         newest = max([*releases, *self._of_everything], key=lambda release: release.at, default=None)
         if newest:
             return "records" if newest.why == "restore" else "change"
-        return "change" if reading.named_in else None  # The release has expired while this head was off.
+        if reading.named_in is None:
+            return None
+        # The release has expired while this head was off. Only the mark of a restore lasts.
+        return "records" if self._last_restore > reading.time else "change"
 
     @cached_property
     def _newest(self) -> dict[str, ReleasedNames]:
         in_order = sorted(self._releases, key=lambda release: release.at)
         return {name: release for release in in_order for name in release.names}
+
+    @cached_property
+    def _last_restore(self) -> float:
+        """No restore was later than so many seconds since the epoch."""
+        return max((mark.at.timestamp() for mark in self._releases if mark.name == ALL_IMAGES), default=0.0)
 
     @cached_property
     def _of_everything(self) -> list[ReleasedNames]:

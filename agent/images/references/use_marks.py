@@ -12,7 +12,13 @@ from typing import Any
 
 from agent.base.text.forms import normalize_uid
 from agent.files.objects.links import StoredObject
-from agent.files.references.roots.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.files.references.roots.released_names import (
+    ALL_IMAGES,
+    USE,
+    ReleasedNames,
+    build_change_releases,
+    build_release_put,
+)
 from agent.images.references.boot_marks import build_boot_mark, list_booted_keys
 from agent.images.references.links import iter_image_links
 from agent.images.references.urls import iter_keys_in_fields
@@ -20,8 +26,6 @@ from agent.records.record import Kind, Record
 from agent.records.record_schema import is_uid
 from agent.records.record_store import Put
 
-ALL_IMAGES = "/"
-"""`name` in the mark of a restored backup, or of a URL with a variable. No image can have this name."""
 _MAX_KEY_LENGTH = 255
 """No name of an image is longer or has a slash, but `parent` can be any text."""
 

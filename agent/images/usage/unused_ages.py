@@ -15,9 +15,8 @@ from msgspec import Meta, Struct, field
 
 from agent.base.state_file import MAX_TIMESTAMP
 from agent.files.objects.links import StoredObject, targets_of
-from agent.files.references.roots.released_names import USE, ReleasedNames
+from agent.files.references.roots.released_names import ALL_IMAGES, USE, ReleasedNames
 from agent.files.remembered_names import seconds_since
-from agent.images.references.use_marks import ALL_IMAGES
 from agent.images.usage.unused_rules import content_of, source_of
 from agent.images.wire import ImageKey
 from agent.records.file_references import extract_names

@@ -18,13 +18,13 @@ from agent.base.text.advice import Worded
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.files.objects.links import StoredObject, targets_of
-from agent.files.references.roots.released_names import USE, ReleasedNames, list_releases
+from agent.files.references.roots.released_names import ALL_IMAGES, USE, ReleasedNames, list_releases
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.unused.search_result import SearchTotals
+from agent.files.unused.search_totals import SearchTotals
 from agent.images.references.boot_marks import boot_mark_uid, build_boot_mark, find_booted_images, list_marked
 from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
-from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
+from agent.images.references.use_marks import build_mark, mark_uid
 from agent.images.rollback.points import point_uid
 from agent.images.usage.image_files import find_booted_by_file, find_certainly_booted, find_named_by_menu
 from agent.images.usage.unused_ages import ImageInStore, Observation, UnusedAges, advance

@@ -122,18 +122,19 @@ async def test_restores_leave_one_replaced_database_behind(state: SmallDisk) -> 
         (state.path / "spare").unlink()
         restored = await backups.restore(made.name)
         assert len(await store.list_records(Kind.IMAGE)) == 100
-        assert "remove-backup" in restored.backup_failure
+        assert "with the restore, it needs" in restored.backup_failure
 
 
-async def test_the_backup_before_a_restore_takes_neither_its_source_nor_its_room(state: SmallDisk) -> None:
+async def test_the_backup_before_a_restore_takes_no_other_backups_room(state: SmallDisk) -> None:
     await fill(state.path / "agent.db", 100, 20_000)
     async with opened(state.path) as (_, backups, _):
         made = [await backups.write(keep=False) for _ in range(5)]
         (state.path / "spare").write_bytes(bytes(made[0].bytes * 3 // 2))
         state.fill()
         (state.path / "spare").unlink()
-        restored = await backups.restore(made[0].name)
-        assert {made[0], made[-1], restored.backup} <= set(await backups.list_backups())
+        for backup in made[:2]:
+            assert (await backups.restore(backup.name)).backup_failure
+        assert set(await backups.list_backups()) == set(made)
 
 
 async def test_an_upgrade_works_on_a_disk_that_five_backups_have_filled(state: SmallDisk) -> None:

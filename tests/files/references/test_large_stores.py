@@ -86,7 +86,7 @@ async def test_a_removal_by_name_opens_no_other_file_and_counts_the_others_on(si
     await site.unused()
     site.store.opened.clear()
     await site.service.remove({"a"}, force=True)
-    assert (site.store.opened, site.service.totals.unused) == (["a"], 2)
+    assert (site.store.opened, site.service.totals.unused.files) == (["a"], 2)
     assert "a" not in site.store.files
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from agent.config import load
 from agent.copies.local.checker import READINGS_FILE
+from agent.files.references.roots.released_names import list_releases
 from tests.files.unused.ownership_site import (
     REMOVE,
     UNUSED,
@@ -271,6 +272,19 @@ async def test_the_files_whose_objects_a_restore_has_taken_are_the_sites(head, r
     assert await list_unmanaged(head) == {uploaded, "el9.img"}
 
 
+@pytest.mark.parametrize("is_restored", [True, False])
+async def test_a_head_that_missed_the_releases_tells_a_restore_from_a_deletion(head, is_restored):
+    backup = await head.data("POST", "/database/backups")
+    uploaded = await upload(head, "gpu")
+    head.clock.move(60)
+    await (restore(head, backup) if is_restored else head.data("DELETE", "/image/gpu"))
+    for _ in range(2):  # Its scrubber does not run.
+        head.clock.move(8 * DAY)
+        await head.unused()
+    assert await list_releases(head.records) == []
+    assert await clean_up(head) == (set() if is_restored else {uploaded})
+
+
 @pytest.mark.release
 async def test_such_a_file_is_the_agents_again_once_an_object_has_let_it_go(head):
     set_clock_to_now(head)
@@ -343,11 +357,11 @@ async def test_the_files_of_the_site_do_not_dilute_the_guard(tmp_path, arrange):
         put_isos(head)
         await scrub(head)
         await delete(head, "live0", "live1")
-        plan = [{key: file[key] for key in ("filename", "modified")} for file in await head.data("GET", UNUSED)]
-        for request in (("DELETE", UNUSED), ("POST", REMOVE, {"plan": plan})):
-            refusal = await head.answer(*request, status=409)
-            assert refusal["code"] == "suspicious"
-            assert "2 of 3 files would go, not counting 30 " in refusal["reason"]
+        refusal = await head.answer("DELETE", UNUSED, status=409)
+        assert refusal["code"] == "suspicious"
+        assert "2 of 3 files would go, not counting 30 " in refusal["reason"]
+        assert (await head.ctl("files", "rm", "--yes")).returncode == 1
+        assert (await head.ctl("files", "rm", "--yes", "live0.img", "live1.img")).returncode == 0
 
 
 async def test_the_files_that_something_keeps_count(tmp_path):

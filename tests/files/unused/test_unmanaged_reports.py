@@ -92,6 +92,9 @@ async def test_the_status_counts_them_and_no_removed_file(head):
     assert await read_scan(head) == (6, 0, 2, 3 * BLOCK)
     await head.ctl("files", "rm", "--yes", "small.iso")
     assert await read_scan(head) == (5, 0, 1, 2 * BLOCK)
+    head.write("uncounted.iso")
+    await head.ctl("files", "rm", "--yes", "uncounted.iso")
+    assert await read_scan(head) == (5, 0, 1, 2 * BLOCK)
 
 
 async def test_the_warning_of_a_full_disk_counts_them(head):

@@ -11,8 +11,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.files.references.roots.released_names import build_change_releases, build_restore_releases, list_releases
-from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
+from agent.files.references.roots.released_names import (
+    ALL_IMAGES,
+    build_change_releases,
+    build_restore_releases,
+    list_releases,
+)
+from agent.images.references.use_marks import build_mark, mark_uid
 from agent.images.usage.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.images.usage.watch import STATE_FILE
 from agent.records.record import Kind, Record

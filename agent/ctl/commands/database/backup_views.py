@@ -70,7 +70,7 @@ def restore_proposal(proposal: RestoreProposal) -> Iterator[Block]:
     size = format_bytes(proposal.source.size)
     yield f"The backup {proposal.source.name}, {size}, replaces all images, boot configurations and repositories."
     yield "Later changes are lost. The heads of the cluster stay."
-    yield "The current database is kept until the next restore."
+    yield "The current database first gets a backup, unless it is damaged or the disk is full."
 
 
 def restored(done: Restoration) -> Iterator[Block]:

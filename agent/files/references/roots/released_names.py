@@ -36,6 +36,8 @@ Body = dict[str, Any]
 
 USE = "use"
 """`why` in a mark (`agent.images.references.use_marks`). Its `name` is the uid or the name of the used image."""
+ALL_IMAGES = "/"
+"""`name` in the mark of a restored backup, or of a URL with a variable. No image can have this name."""
 _MAX_RECORD_BYTES = 2**18
 """The most bytes of names in one record."""
 _MIN_RENEWAL_INTERVAL = 60.0
