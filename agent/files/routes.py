@@ -52,7 +52,7 @@ _FILES = "<{files:if}{files:#file}|{filename}|files>"
 _EMPTY_TRASH_AUDIT = Audit("delete", "deleted", f"{_FILES} from the trash")
 
 
-@Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
+@Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), is_open_to_addresses=True)
 async def list_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """List the unused files that a cleanup would take. Those of the site are in `meta.unmanaged`."""
     with _share_clients_search(request):

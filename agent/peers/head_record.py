@@ -127,7 +127,7 @@ def record_warnings(body: Body, others: Mapping[str, Head]) -> list[str]:
     addresses = body.get("addresses") or ()
     if not addresses:
         return ["this head cannot be authenticated: it has neither ca_pem nor addresses. Routes for heads refuse it"]
-    warnings = ["this head is authenticated by its address alone, which allows only GET requests: set its ca_pem"]
+    warnings = ["this head is authenticated by its address alone, which opens only two lists: set its ca_pem"]
     for uid, other in others.items():
         if same := sorted({*addresses} & {*other.addresses}):
             warnings.append(

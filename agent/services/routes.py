@@ -45,7 +45,7 @@ PAUSE_DURATION = duration(1, 31 * 86400)
 _UNITS = "<{unit:unit}|services>"
 
 
-@Route(LIST_SERVICES, RouteAccess.KNOWN_HEAD, is_polled=True)
+@Route(LIST_SERVICES, RouteAccess.KNOWN_HEAD, is_polled=True, is_open_to_addresses=True)
 async def list_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """List the services of this head, each up or down, with its state and the next command."""
     await supervisor.table.wait_until_current()

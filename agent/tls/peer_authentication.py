@@ -100,23 +100,19 @@ def authenticate_head(
     )
 
 
-def check_method(peer: AuthenticatedPeer, method: str, addresses: str, self_uid: str) -> None:
-    """Raise Forbidden if a head that was authenticated by its address may not use this method.
-
-    `addresses` is the value of `[access] addresses`.
-    """
-    if peer.mode == "address" and addresses != "all" and method != "GET":
-        raise Forbidden(
-            Message(
-                "the client is authenticated as {} by its address alone, which allows GET only. Send its "
-                "certificate (curl --cert {}), or set [access] addresses = all on the head that answers, "
-                "or run: {}",
-                advice.head(peer.uid, "head "),
-                _CERTIFICATE_PATH,
-                _with_head(self_uid),
-            ),
-            code="not-a-known-head",
-        )
+def refuse_address(peer: AuthenticatedPeer, self_uid: str) -> Forbidden:
+    """Return the error for a request that `[access] addresses = read` does not allow."""
+    return Forbidden(
+        Message(
+            "the client is authenticated as {} by its address alone, which only lists the services and the unused "
+            "files. Send its certificate (curl --cert {}), or set [access] addresses = all on the head that answers, "
+            "or run: {}",
+            advice.head(peer.uid, "head "),
+            _CERTIFICATE_PATH,
+            _with_head(self_uid),
+        ),
+        code="not-a-known-head",
+    )
 
 
 def is_clone(self_uid: str, peer: TlsPeer, own_addresses: Collection[str]) -> bool:

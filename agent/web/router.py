@@ -82,6 +82,8 @@ class Route(Generic[Data]):
     """Heads repeat the request, and are denied while they join, leave or restart. Only lasting denials are logged."""
     is_polled: bool = False
     """`cw-headctl status` reads it from other heads. Its forwarded reads are routine, and logged only for debugging."""
+    is_open_to_addresses: bool = False
+    """With the default of `[access] addresses`, a known head needs no certificate. So any of its users may call it."""
     audit: Audit | None = None
     """The words of its audit line. Every route that can change something needs them."""
     handler: Handler = _no_handler

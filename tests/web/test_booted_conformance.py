@@ -149,11 +149,14 @@ def test_a_certificate_that_proves_nothing_is_refused_with_the_reason(
 # --- Heads that are known by their address ---
 
 
-def test_an_address_opens_get_and_nothing_else(network: Network, ca: pki.Holder) -> None:
+def test_an_address_opens_the_two_lists_and_nothing_else(network: Network, ca: pki.Holder) -> None:
     """`curl https://head1:52390/head/services` in a shell of another head. Every user there has that address."""
     network.register(ca_pem=ca.pem, addresses=[network.near.address])
     near, far = network.talk(), network.talk(host=network.far)
     assert near.ask("GET", "/head/services").status == 200
+    assert near.ask("GET", "/head/files/unused").status == 200
+    for path in ("/head/doctor", "/head/files/trash", "/head/files/unused?scope=cluster"):
+        assert near.ask("GET", path).refusal == (403, "not-a-known-head")
     refused = near.ask("POST", "/head/services", {"status": "stop", "services": ["clusterware-dns"]})
     assert refused.refusal == (403, "not-a-known-head")
     assert f"cw-headctl --head {network.head.uid}" in refused.body["reason"]

@@ -23,9 +23,9 @@ from agent.tls.peer_authentication import (
     AuthenticatedPeer,
     TlsPeer,
     authenticate_head,
-    check_method,
     is_clone,
     normalize_address,
+    refuse_address,
 )
 from agent.tls.peer_certificate import PeerCertificate
 from agent.web.connections.listener import peer_uid
@@ -175,12 +175,19 @@ class Authorizer:
                 raise
             connection.authenticated_peer = head
             connection.authenticated_members, connection.authenticated_modes = members, modes
-        # Every user of that head has its address.
-        if head.mode != "certificate" and route.access is not RouteAccess.KNOWN_HEAD:
-            raise Forbidden("this route needs the certificate of another head", code="not-a-known-head")
-        if not self._live.config.retired.trusts_heads_without_ca or members.heads[head.uid].ca_pem:
-            check_method(head, route.method, addresses, members.self_uid)
+        if head.mode == "address":
+            self._check_address(route, head, members)
         return replace(connection.caller, head_uid=head.uid, authenticated_by=head.mode)
+
+    def _check_address(self, route: Route, head: AuthenticatedPeer, members: ClusterMembers) -> None:
+        """Every user of a head has its address, and so has each node behind its NAT."""
+        config = self._live.config
+        if route.access is not RouteAccess.KNOWN_HEAD:
+            raise Forbidden("this route needs the certificate of another head", code="not-a-known-head")
+        if route.is_open_to_addresses or config.access.addresses == "all":
+            return
+        if not config.retired.trusts_heads_without_ca or members.heads[head.uid].ca_pem:
+            raise refuse_address(head, members.self_uid)
 
 
 def _authorize_unix_socket(route: Route, caller: Caller) -> Caller:

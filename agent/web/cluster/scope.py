@@ -46,10 +46,10 @@ async def answer_in_scope(
         raise InvalidValue(f"?{SCOPE}={scope[:20]} must be head or cluster")
     if scope == "head":
         return await route.handler(request)
-    if route.is_write and request.caller.authenticated_by == "address":
+    if request.caller.authenticated_by == "address":
         # The other heads would see this head's certificate, and their `[access] addresses` would not apply.
         raise Forbidden(
-            f"a change with ?{SCOPE}=cluster needs a head's certificate, and the client is known by its address alone. "
+            f"?{SCOPE}=cluster needs a head's certificate, and the client is known by its address alone. "
             "Send the request to each head, or to the Unix socket",
             code="not-a-known-head",
         )

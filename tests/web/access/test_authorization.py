@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from types import SimpleNamespace
@@ -29,6 +30,7 @@ from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import CLUSTER, ME, PEER, Roster, head, members
 from tests.support.keys.pki import authority, certificate
 from tests.support.keys.ssh import pair, signed
+from tests.support.web.routes import ROUTES
 
 SSH = pair("ed25519")
 
@@ -88,8 +90,10 @@ class AuthorizerSetup:
     def authorize(
         self, access: RouteAccess, request: Request, permission: str | None = None, method: str = "GET"
     ) -> Any:
-        """Authorize a request."""
-        route = Route(Endpoint(method, "/x"), access, permission, handler=_nothing)
+        """Authorize a request. A GET is for one of the lists that an address opens."""
+        route = Route(
+            Endpoint(method, "/x"), access, permission, handler=_nothing, is_open_to_addresses=method == "GET"
+        )
         return self.authorizer.bind(route, cast("web.BaseRequest", request))()
 
     def token(self, **changes: Any) -> str:
@@ -162,11 +166,28 @@ def test_an_address_never_opens_a_route_that_needs_a_certificate(setup: Authoriz
     assert caught.value.code == "not-a-known-head"
 
 
+def list_open_to_an_address(setup):
+    opened = set()
+    for route in (route for route in ROUTES if route.access is not RouteAccess.PUBLIC):
+        with suppress(Forbidden, Unauthorized):
+            setup.authorizer.bind(route, over_tcp())()
+            opened.add(f"{route.method} {route.path}")
+    return opened
+
+
+def test_by_default_an_address_opens_only_the_two_lists_of_the_specification(setup: AuthorizerSetup) -> None:
+    assert list_open_to_an_address(setup) == {"GET /head/services", "GET /head/files/unused"}
+    setup.live.config = replace(setup.live.config, access=AccessConfig(addresses="all"))
+    assert list_open_to_an_address(setup) > {"GET /head/doctor", "POST /head/services", "GET /head/files/unused"}
+    setup.live.config = replace(setup.live.config, access=AccessConfig(addresses="none"))
+    assert list_open_to_an_address(setup) == set()
+
+
 def test_a_changed_address_setting_applies_to_open_connections(setup: AuthorizerSetup) -> None:
     request = over_tcp()
     assert setup.authorize(RouteAccess.KNOWN_HEAD, request).head_uid == PEER
     with pytest.raises(
-        Forbidden, match=rf"GET only.* --cert .*\[access\] addresses.* run: cw-headctl --head {ME}"
+        Forbidden, match=rf"address alone.* --cert .*\[access\] addresses.* run: cw-headctl --head {ME}"
     ) as caught:
         setup.authorize(RouteAccess.KNOWN_HEAD, request, method="POST")
     assert caught.value.code == "not-a-known-head"
@@ -294,7 +315,7 @@ def test_the_retired_known_heads_lets_only_heads_without_a_ca_send_changes(setup
     setup.live.config = replace(setup.live.config, retired=RetiredKeys(known_heads=("certificate", "address")))
     assert setup.authorize(RouteAccess.KNOWN_HEAD, over_tcp(), method="POST").head_uid == PEER
     setup.roster.now = members({PEER: msgspec.structs.replace(head(None, "192.0.2.9"), ca_pem="a CA")})
-    with pytest.raises(Forbidden, match="allows GET only"):
+    with pytest.raises(Forbidden, match="address alone"):
         setup.authorize(RouteAccess.KNOWN_HEAD, over_tcp(), method="POST")
 
 

@@ -87,19 +87,20 @@ class AdmittedByAddress(AllowAll):
         return Caller(local=False, address="192.0.2.9", head_uid=ABSENT, authenticated_by="address")
 
 
-async def test_an_address_does_not_get_the_rights_of_this_heads_certificate(tmp_path):
+@pytest.mark.parametrize("method", ["GET", "DELETE"])
+async def test_an_address_does_not_get_the_rights_of_this_heads_certificate(tmp_path, method):
     removals = []
 
-    @Route(Endpoint("DELETE", UNUSED, list[str]), RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
+    @Route(Endpoint(method, UNUSED, list[str]), RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
     async def remove(request):
         """Remove nothing."""
         removals.append(request.query_param(SCOPE))
         return Result([])
 
     async with served(tmp_path / "s", [remove.bind()], authorizer=AdmittedByAddress()), client(tmp_path / "s") as http:
-        refused = await http.delete(f"{UNUSED}?scope=cluster")
+        refused = await http.request(method, f"{UNUSED}?scope=cluster")
         assert (refused.status, (await refused.json())["code"]) == (403, "not-a-known-head")
-        assert (await http.delete(f"{UNUSED}?scope=head")).status == 200
+        assert (await http.request(method, f"{UNUSED}?scope=head")).status == 200
     assert removals == ["head"]
 
 
