@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import subprocess
 
@@ -13,8 +14,9 @@ from hypothesis import strategies as st
 from agent.config.system_files import AGENT_USER
 from agent.files.references.match.menus import MENU_REGEX, is_menu
 from agent.files.references.roots.boot_commands import BOOT_LOADERS, BOOT_TEXT
-from agent.files.references.roots.menu_grants import grant_menus_below
+from agent.files.references.roots.menu_grants import grant_files_in, grant_menus_below, grant_paths
 from tests.support.machine.disk_faults import covered
+from tests.support.machine.permissions import bound_by_modes
 from tests.support.machine.store_files import put
 
 MENUS = ("pxelinux/pxelinux.cfg/default", "redhat/EFI/BOOT/GRUB.CFG", "it's {} $(a)/caf\udce9/new\nline.ipxe")
@@ -44,11 +46,24 @@ OTHER_TEXTS = (
     *("Linux is on all nodes\n", "# APPEND a=b\n", "\0\n#!ipxe\nchain a\n", "\n" * 2**20, "#!ipxe\n" * 2**18),
 )
 NAMES = ("a", "a.cfg", "A.KS", "a.conf", "a.cfg.old", "grub.cfg-01", "grub", "system", "pxelinux.cfg", "user-data")
+RIGHTS = ("---", "--x", "-w-", "-wx", "r--", "r-x", "rw-", "rwx")
+AGENT = (4242, 4242)
+OWNER, NAMED_USER, OWNING_GROUP, NAMED_GROUP, STRANGER = range(5001, 5006)
+ACCOUNTS = [(uid, gid) for uid in (OWNER, NAMED_USER, STRANGER) for gid in (OWNING_GROUP, NAMED_GROUP, STRANGER)]
+FORMS = {
+    "paths": lambda top: grant_paths(sorted(top.rglob("*"))),
+    "files in": lambda top: grant_files_in(top, only_menus=True),
+    "menus below": grant_menus_below,
+}
+
+
+def paste(remedy):
+    subprocess.run(["bash", "-ec", str(remedy).replace(AGENT_USER, "4242")], check=True)
 
 
 def grant(top):
     """Return the paths that have got an ACL."""
-    subprocess.run(["bash", "-ec", str(grant_menus_below(top)).replace(AGENT_USER, "4242")], check=True)
+    paste(grant_menus_below(top))
     paths = (path for path in top.parent.rglob("*") if not path.is_symlink())
     return {path for path in paths if "system.posix_acl_access" in os.listxattr(path)}
 
@@ -96,3 +111,66 @@ def test_even_a_bind_mount_is_not_crossed(tmp_path):
 def test_find_has_the_agents_idea_of_a_menu(names):
     path = "/".join(("/srv/tftp", *names))
     assert bool(re.fullmatch(MENU_REGEX, path, re.IGNORECASE)) == is_menu(path)
+
+
+def generate_acl(draw, mask):
+    entries = ("u:", f"u:{NAMED_USER}", "g:", f"g:{NAMED_GROUP}", "o:")
+    return [f"m::{mask}", *(f"{entry}:{draw.choice(RIGHTS)}" for entry in entries)]
+
+
+def ask_kernel(top, names, account):
+    """Return what a user with one group may do with each path."""
+    script = 'for p; do for r in r w x; do test -$r "$p" && printf $r; done; echo; done'
+    uid, gid = account
+    words = ["sh", "-c", script, "sh", *names]
+    output = subprocess.check_output(words, cwd=top, user=uid, group=gid, extra_groups=[], text=True)
+    return dict(zip(names, output.splitlines(), strict=True))
+
+
+@pytest.mark.uid0
+@pytest.mark.programs("setfacl")
+@pytest.mark.quick_cases(3)
+@pytest.mark.parametrize(
+    ("form", "masks"),
+    [(form, masks) for masks in (("---", "--x"), (*RIGHTS, "---", "---") * 3) for form in FORMS],
+)
+def test_the_remedy_changes_the_access_of_nobody_else(tmp_path, form, masks):
+    """The kernel is the oracle, because it ignores an ACL with an empty mask."""
+    draw = random.Random(1)
+    top = tmp_path / "tftp"
+    names = []
+    for number, mask in enumerate(masks):
+        menu = put(top, f"{number}.cfg", "text\n")
+        directory = put(top, f"it's {number}/a.cfg", "text\n").parent
+        defaults = [f"d:{entry}" for entry in generate_acl(draw, draw.choice(RIGHTS))]
+        for path, more in ((menu, []), (directory, defaults)):
+            os.chown(path, OWNER, OWNING_GROUP)
+            subprocess.run(["setfacl", "--set", ",".join(generate_acl(draw, mask) + more), path], check=True)
+            names.append(path.name)
+    top.chmod(0o755)
+
+    def observe():
+        defaults = [os.getxattr(top / name, "system.posix_acl_default") for name in names[1::2]]
+        return {account: ask_kernel(top, names, account) for account in ACCOUNTS}, defaults
+
+    before = observe()
+    paste(FORMS[form](top))
+    assert observe() == before
+    granted = ask_kernel(top, names, AGENT)
+    assert all(granted[name] in ("r", "rx") for name in names[::2])
+    assert form == "files in" or all(granted[name] == "rx" for name in names[1::2])
+
+
+@pytest.mark.programs("setfacl")
+def test_the_remedy_is_short_unless_a_path_may_have_an_acl(tmp_path):
+    menu = put(tmp_path, "tftp/default", "text\n")
+    menu.chmod(0)
+    with bound_by_modes():
+        assert grant_paths([menu.parent, menu]).words[0] == "setfacl"
+        menu.parent.chmod(0)
+        hidden = grant_paths([menu.parent, menu])
+    menu.parent.chmod(0o700)
+    subprocess.run(["setfacl", "-m", f"g:{NAMED_GROUP}:rw,m::-", menu], check=True)
+    assert grant_paths([menu.parent, menu]) == hidden
+    paste(hidden)
+    assert f"group:{NAMED_GROUP}:---" in subprocess.check_output(["getfacl", "-pn", menu], text=True)
