@@ -7,6 +7,7 @@ from datetime import datetime
 
 import msgspec
 import structlog
+from msgspec.structs import replace
 
 from agent.base.clock import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
@@ -19,7 +20,7 @@ from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 from agent.tokens.token_id import TOKEN_ID
 from agent.tokens.wire import TokenRecord
-from agent.web.request.token_claims import JOIN_PERMISSION, Claims
+from agent.web.request.token_claims import JOIN_PERMISSION, Claims, is_premature
 
 log = structlog.get_logger()
 
@@ -53,7 +54,9 @@ class TokenStore:
             raise Unavailable(problem, code="removed")
         if self._registry.state is MembershipState.LEAVING:  # Its tokens are already revoked.
             raise Unavailable("cannot make a token: this head is leaving its cluster. Try again later", code="changing")
-        record = TokenRecord(claims.subject, tuple(sorted(claims.permissions)), claims.issuer, rfc3339(claims.expires))
+        permissions = tuple(sorted(claims.permissions))
+        issued = rfc3339(claims.issued) if claims.issued else None
+        record = TokenRecord(claims.subject, permissions, claims.issuer, rfc3339(claims.expires), issued=issued)
         now = rfc3339(self._clock.now())
 
         async def attempt() -> None:
@@ -70,10 +73,9 @@ class TokenStore:
 
     async def all(self) -> dict[str, TokenRecord]:
         """Return the tokens that have not expired, by id."""
-        now = rfc3339(self._clock.now())
-        records = await self._store.list_records(Kind.TOKEN)
-        tokens = {record.uid: msgspec.convert(record.body, TokenRecord) for record in records}
-        return {token_id: token for token_id, token in tokens.items() if token.expires >= now}
+        now = self._clock.now()
+        tokens = {record.uid: _read_token(record, now) for record in await self._store.list_records(Kind.TOKEN)}
+        return {token_id: token for token_id, token in tokens.items() if token.expires >= rfc3339(now)}
 
     async def list_valid(self, issuers: Collection[str]) -> dict[str, TokenRecord]:
         """Return the usable tokens of these heads, by id. It never fails, so that it keeps no head from going."""
@@ -84,7 +86,7 @@ class TokenStore:
         return {
             token_id: token
             for token_id, token in tokens.items()
-            if token.issuer in issuers and not token.revoked and not _is_spent(token)
+            if token.issuer in issuers and not token.revoked and not token.premature and not _is_spent(token)
         }
 
     async def revoke_issued_by(self, uid: str) -> None:
@@ -134,6 +136,16 @@ def log_ended(tokens: Mapping[str, TokenRecord]) -> None:
     """Log each token that has ended with the membership of its issuer."""
     for token_id, token in tokens.items():
         log.info("Token revoked", token_id=token_id, subject=token.subject, head_uid=token.issuer, audit=1)
+
+
+def _read_token(record: Record, now: datetime) -> TokenRecord:
+    """Decode a record, and judge it by this head's clock. Raises msgspec.ValidationError."""
+    token = msgspec.convert(record.body, TokenRecord)
+    if token.issued is None:
+        return token
+    issued = msgspec.convert(token.issued, datetime)
+    expires = msgspec.convert(token.expires, datetime)
+    return replace(token, premature=is_premature(issued, expires, now))
 
 
 def _is_spent(token: TokenRecord) -> bool:

@@ -106,9 +106,16 @@ def test_clocks_may_differ_by_a_minute(changes: dict[str, Any]) -> None:
     assert verify(signed(payload(**changes), ED.key, "EdDSA")).subject == "alice"
 
 
-def test_token_that_was_made_while_the_clock_was_ahead_works_after_the_correction():
-    made = AT + 5 * 3600
-    assert verify(signed(payload(iat=made, exp=made + 3600), ED.key, "EdDSA")).subject == "alice"
+@pytest.mark.parametrize(("lifespan", "ahead"), [(3600, 3600), (86400, 5 * 3600), (10, 60)])
+def test_token_that_was_made_while_the_clock_was_ahead_works_after_the_correction(lifespan, ahead):
+    made = AT + ahead
+    assert verify(signed(payload(iat=made, exp=made + lifespan), ED.key, "EdDSA")).subject == "alice"
+
+
+@pytest.mark.parametrize(("lifespan", "ahead"), [(3600, 3601), (3600, 365 * 86400), (10, 61)])
+def test_token_that_was_issued_further_ahead_than_its_lifespan_and_the_leeway_is_refused(lifespan, ahead):
+    made = AT + ahead
+    assert "in the future" in refusal(signed(payload(iat=made, exp=made + lifespan), ED.key, "EdDSA"))
 
 
 def _hs256(secret: bytes, headers: dict[str, Any] | None = None) -> str:

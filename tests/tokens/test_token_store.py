@@ -8,6 +8,8 @@ from functools import partial
 import pytest
 
 from agent.base.errors import Conflict, NotFound
+from agent.ctl.commands.token.results import TokenList
+from agent.ctl.commands.token.views import token_list
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
@@ -55,6 +57,19 @@ async def test_a_clock_that_is_ahead_deletes_only_surplus_records() -> None:
     await room.add("new", 1)
     room.clock.set_back(3600)
     assert set(await room.tokens.all()) == {"revoked", "new", *map(str, range(KEPT_RECORDS))}
+
+
+async def test_a_token_from_the_future_is_listed_as_premature_and_can_be_revoked() -> None:
+    room = Room()
+    hour = timedelta(hours=1)
+    await room.tokens.add(Claims(ME, "alice", frozenset(), room.clock.now() + hour, token_id="t", lifespan=hour))
+    room.clock.set_back(3600)
+    assert list(await room.tokens.list_valid([ME])) == ["t"]
+    room.clock.set_back(1)
+    assert await room.tokens.list_valid([ME]) == {}
+    assert "premature" in str(list(token_list(TokenList(await room.tokens.all(), None))))
+    await room.tokens.revoke_issued_by(ME)
+    assert (await room.tokens.all())["t"].revoked
 
 
 async def test_a_revoked_token_stays_in_the_list() -> None:

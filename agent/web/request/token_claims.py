@@ -11,6 +11,7 @@ from typing import Any
 
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.text.advice import Command, Message, Text, ctl, new_token_command
+from agent.base.text.formatting import rfc3339
 from agent.base.text.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
 
@@ -57,6 +58,11 @@ class Claims:
     """Identifies the token in the audit log. It is not secret."""
     lifespan: timedelta | None = None
     """For how long it was issued, if it says so."""
+
+    @property
+    def issued(self) -> datetime | None:
+        """When it was issued, by the issuer's clock."""
+        return self.expires - self.lifespan if self.lifespan else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +159,20 @@ def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> No
         raise RejectedToken(claims, "the token has expired", code="expired")
     if claims.not_before is not None and now + LEEWAY < claims.not_before:
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
+    if claims.issued is not None and is_premature(claims.issued, claims.expires, now):
+        reason = Message(
+            "the token was issued in the future, at {}: its issuer's clock was ahead, or this head's clock is behind",
+            rfc3339(claims.issued),
+        )
+        raise RejectedToken(claims, reason)
+
+
+def is_premature(issued: datetime, expires: datetime, now: datetime) -> bool:
+    """Return whether a token's time of issue is further ahead than its lifespan, and than `LEEWAY`.
+
+    A stricter rule would lock long-lived clients, such as Prometheus, out of a head whose clock is behind.
+    """
+    return issued - now > max(expires - issued, LEEWAY)
 
 
 def replacement_command(claims: Claims, *more_permissions: str) -> Command:

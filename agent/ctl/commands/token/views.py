@@ -50,4 +50,6 @@ def _name_state(token: TokenRecord) -> str:
         return "revoked"
     if token.head:
         return "used"
+    if token.premature:
+        return "premature"
     return "valid"
