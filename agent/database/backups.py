@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from uuid import uuid4
 
 import structlog
 from msgspec.structs import replace
@@ -16,7 +17,7 @@ from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.base.jobs.exclusion import Claim, Exclusion
-from agent.base.text.advice import Message, Worded, ctl
+from agent.base.text.advice import Message, Worded, ctl, new_token_command
 from agent.base.text.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
@@ -25,8 +26,9 @@ from agent.database.wire import RestorePlan, RestoreResult
 from agent.files.references.roots.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
 from agent.images.references.use_marks import ALL_IMAGES, build_mark
+from agent.peers.member_changes import carry_ended
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus
-from agent.records.record import OBJECT_KINDS, Record
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Put, RecordStore
 from agent.records.wire import Backup
 
@@ -36,6 +38,21 @@ log = structlog.get_logger()
 _MAX_NAMES = 1000
 _MIN_FREE_SHARE = 0.05
 """The share of the disk that the daily backup leaves free."""
+
+
+def renew_cluster_records(backup: Sequence[Record]) -> list[Put]:
+    """Return the changes to a backup that end all earlier tokens, for a restore that loses the later revocations.
+
+    Tokens name the cluster's id as their audience, so a new id also ends those that the backup does not know. The
+    known ones are marked as revoked, so that their list shows which clients need new ones.
+    """
+    puts = []
+    for record in backup:
+        if record.kind is Kind.CLUSTER and "id" in record.body:
+            puts.append(Put(record.kind, record.uid, {**record.body, **carry_ended(record, {}), "id": uuid4().hex}))
+        elif record.kind is Kind.TOKEN:
+            puts.append(Put(record.kind, record.uid, {**record.body, "revoked": True}))
+    return puts
 
 
 class BackupManager:
@@ -185,12 +202,13 @@ class BackupManager:
         """Return what `restore` would change. Raises its errors."""
         async with self.exclusive("restore a backup"):
             wanted = await self._read_restorable(name, content)
+            ends_tokens = not await self._store.has_intact_cluster()
         try:
             present = await read_objects(self._store)
         except Unavailable as err:
-            return RestorePlan(name, compare_objects([], wanted).steps, 0, err.reason)
+            return RestorePlan(name, compare_objects([], wanted).steps, 0, err.reason, ends_tokens=ends_tokens)
         comparison = await asyncio.to_thread(compare_objects, present, wanted)
-        return RestorePlan(name, [*comparison.steps, *comparison.removals], comparison.same)
+        return RestorePlan(name, [*comparison.steps, *comparison.removals], comparison.same, ends_tokens=ends_tokens)
 
     async def restore(self, name: str, content: bytes | None = None) -> RestoreResult:
         """Replace the images, boot configurations and repositories with those of a backup.
@@ -198,6 +216,7 @@ class BackupManager:
         With `content`, that is the backup. It does not become a backup of this head.
 
         The cluster's records stay, unless the database is damaged: so removed heads do not return, and new heads stay.
+        If they do not stay, the cluster gets a new id, which ends all tokens.
         Files to which only the old database refers count as referenced for `files.trash_ttl`.
 
         An intact database first gets a backup. If that fails, the restore goes on: the store keeps the old database
@@ -261,13 +280,23 @@ class BackupManager:
                 await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
 
     async def _restore(self, name: str, source: Path) -> RestoreResult:
-        now, releases = self._clock.now(), list[Put]()
+        now = self._clock.now()
+        releases = list[Put]()
+        ends_tokens = False
+
+        def build_renewal(backup: Sequence[Record]) -> Sequence[Put]:
+            nonlocal ends_tokens
+            ends_tokens = True
+            return renew_cluster_records(backup)
 
         def build_releases(before: Set[str] | None, after: Set[str]) -> Sequence[Put]:
             releases[:] = build_restore_releases(before, after, name, now)
             return releases
 
-        replaced = await self._store.restore(source, OBJECT_KINDS, build_releases)
+        replaced = await self._store.restore(source, OBJECT_KINDS, build_releases, build_renewal)
+        if ends_tokens:
+            todo = Message("give each client a new one, such as: {}", new_token_command())
+            log.warning("All tokens ended by the restore of a corrupt database", todo=Worded(todo), audit=1)
         await self._on_restore()
         with suppress(Unavailable):  # The restore is done, and only a warning stays.
             await self._disks.backup.attempt("unmark the backups", self._directory.forget_overwritten)
@@ -281,6 +310,7 @@ class BackupManager:
             len(names),
             rfc3339(now + timedelta(seconds=self._live.config.files.trash_ttl)),
             any(put.body.get("everything") for put in releases),
+            ends_tokens=ends_tokens,
         )
 
     async def _get(self, name: str) -> Backup:

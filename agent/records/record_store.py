@@ -50,6 +50,8 @@ C = TypeVar("C", bound=Change)
 ReleaseBuilder = Callable[[Set[str] | None, Set[str]], Sequence[Put]]
 """Returns the records that keep files referenced after a restore. The arguments are the names of files that objects
 had before the restore (None if they cannot be read), and those that they have after it."""
+RenewalBuilder = Callable[[Sequence[Record]], Sequence[Put]]
+"""Given the records of a backup, returns those to write instead when it also replaces the records of the cluster."""
 
 
 class RecordStore(Protocol):
@@ -161,13 +163,22 @@ class RecordStore(Protocol):
         """Return the records of a backup. Raises InvalidValue if `restore` refuses it. Blocks: call it in a thread."""
         ...
 
+    async def has_intact_cluster(self) -> bool:
+        """Return whether the records of the cluster, its heads and its tokens can be read, so `restore` keeps them."""
+        ...
+
     async def restore(
-        self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None
+        self,
+        source: Path,
+        kinds: Collection[Kind] = tuple(Kind),
+        releasing: ReleaseBuilder | None = None,
+        renewing: RenewalBuilder | None = None,
     ) -> Path:
         """Replace the records of these kinds with those of a backup. Returns the path of the old database's copy.
 
-        Records of other kinds stay. If the present database is damaged, all records are replaced. The records that
-        `releasing` returns are written at the same moment. Copies that earlier restores left are removed.
+        Records of other kinds stay. Without `has_intact_cluster`, all records are replaced, and only then is `renewing`
+        called. The records that it and `releasing` return are written at the same moment. Copies that earlier restores
+        left are removed.
         Raises InvalidValue, and changes nothing, if `source` is not a valid backup.
         """
         ...

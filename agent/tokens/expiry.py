@@ -23,10 +23,13 @@ class ExpiryWatch:
     def __init__(self, verify: VerifyToken) -> None:
         self._verify = verify
         self._last_used: dict[Claims, datetime] = {}
+        self._cluster: str | None = None
+        """The audience of those tokens. They end when the cluster gets another id."""
 
     def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
         """Return the claims of a valid token. Raises Unauthorized."""
         claims = self._verify(token, members, now)
+        self._forget_ended(members)
         is_long_lived = claims.lifespan is not None and claims.lifespan > LONG_LIFESPAN
         if is_long_lived and claims.expires - now <= WARNING_PERIOD + IN_USE_FOR:
             self._last_used[claims] = now
@@ -36,12 +39,18 @@ class ExpiryWatch:
 
     def check(self, members: ClusterMembers, now: datetime) -> list[Finding]:
         """Return a finding for each such token that was used lately, and is not revoked."""
+        self._forget_ended(members)
         return [
             _describe(claims, now)
             for claims, used in self._last_used.items()
             if now - used <= IN_USE_FOR and claims.expires - now <= WARNING_PERIOD
             if claims.token_id not in members.revoked
         ]
+
+    def _forget_ended(self, members: ClusterMembers) -> None:
+        if members.cluster != self._cluster:
+            self._cluster = members.cluster
+            self._last_used.clear()
 
 
 def _describe(claims: Claims, now: datetime) -> Finding:

@@ -198,6 +198,13 @@ class StoreEngineContract:
         assert head is not None
         await store.commit(Put(Kind.HEAD, A, {"v": 3}, expect=head.revision))
 
+    async def test_restore_renews_no_intact_cluster(self, store: RecordStore, tmp_path: Path) -> None:
+        await store.commit(Put(Kind.CLUSTER, "cluster", {"id": "ours"}))
+        await store.backup(tmp_path / "backup")
+        assert await store.has_intact_cluster()
+        await store.restore(tmp_path / "backup", OBJECT_KINDS, renewing=lambda _: [Put(Kind.CLUSTER, "cluster", {})])
+        assert [record.body for record in await store.list_records(Kind.CLUSTER)] == [{"id": "ours"}]
+
     async def test_restore_adds_releases(self, store: RecordStore, tmp_path: Path) -> None:
         await store.commit(Put(Kind.CLUSTER, "cluster", {"id": "ours"}))
         await store.commit(Put(Kind.IMAGE, A, {}, references=["old", "both"]))

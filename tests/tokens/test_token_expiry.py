@@ -38,10 +38,16 @@ def make_claims(days, days_left, **fields):
     ],
 )
 def test_only_a_long_lived_token_in_use_is_reported(claims, idle_minutes, revoked, warns):
-    members = SimpleNamespace(revoked=revoked)
+    members = SimpleNamespace(cluster="ours", revoked=revoked)
     watch = ExpiryWatch(lambda *_: claims)
     watch.verify("", members, NOW)
     assert len(watch.check(members, NOW + timedelta(minutes=idle_minutes))) == warns
+
+
+def test_a_token_that_has_ended_with_the_clusters_id_is_not_reported():
+    watch = ExpiryWatch(lambda *_: make_claims(365, 1))
+    watch.verify("", SimpleNamespace(cluster="former", revoked=()), NOW)
+    assert watch.check(SimpleNamespace(cluster="new", revoked=()), NOW) == []
 
 
 def test_a_refusal_recommends_the_old_lifespan():

@@ -30,7 +30,7 @@ from agent.records.etcd.maintenance import NOSPACE, EtcdMaintenance, describe_al
 from agent.records.etcd.messages import compare_range_unchanged
 from agent.records.etcd.quorum_check import QuorumCheck
 from agent.records.record import Kind, Record
-from agent.records.record_store import Change, Delete, ReleaseBuilder
+from agent.records.record_store import Change, Delete, ReleaseBuilder, RenewalBuilder
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file
 
@@ -281,17 +281,27 @@ class EtcdStore:
         """Return the records of a backup. Blocks."""
         return archive.read_records(backup)
 
+    async def has_intact_cluster(self) -> bool:
+        """Damage to the records of other kinds does not count."""
+        return self._cache.present_records().has_cluster
+
     async def restore(
-        self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None
+        self,
+        source: Path,
+        kinds: Collection[Kind] = tuple(Kind),
+        releasing: ReleaseBuilder | None = None,
+        renewing: RenewalBuilder | None = None,
     ) -> Path:
         """Replace the records of these kinds with those of a backup, for all heads at the same moment.
 
         Raises Conflict if any record changes meanwhile. Returns the file with the former records.
         """
         async with self.gate.write():
-            return await self._restore(source, kinds, releasing)
+            return await self._restore(source, kinds, releasing, renewing)
 
-    async def _restore(self, source: Path, kinds: Collection[Kind], releasing: ReleaseBuilder | None) -> Path:
+    async def _restore(
+        self, source: Path, kinds: Collection[Kind], releasing: ReleaseBuilder | None, renewing: RenewalBuilder | None
+    ) -> Path:
         wanted = await self._disks.backup.run(archive.read, source)
         self._require_quorum()
         aside = sqlite_file.replaced_path(self._copy_path or source, datetime.now(UTC))
@@ -300,7 +310,7 @@ class EtcdStore:
         await self._quorum_check.confirm()
         await self._disks.state.run(archive.write, aside, self._cache.rows(), self._cache.store_revision)
         present, since = self._cache.present_records(), self._cache.revision
-        rows = await asyncio.to_thread(archive.merge, wanted.rows, present, kinds, releasing)
+        rows = await asyncio.to_thread(archive.merge, wanted.rows, present, kinds, releasing, renewing)
         unless = [compare_range_unchanged(*self._layout.commits_range, since)]  # A deletion also writes there.
         try:
             revision = await replace_all_records(self._client, self._layout, rows, unless=unless)

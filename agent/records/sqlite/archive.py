@@ -19,7 +19,7 @@ from agent.base.disks.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
 from agent.base.text.advice import Message
 from agent.records.record import Kind, Record
-from agent.records.record_store import ReleaseBuilder
+from agent.records.record_store import Put, ReleaseBuilder, RenewalBuilder
 from agent.records.sqlite import compat
 from agent.records.sqlite.database_file import PRAGMAS, companion_path, connect, create_private_file, remove_database
 from agent.records.sqlite.schema import check_database, check_header, migrate
@@ -135,6 +135,7 @@ def merge(
     present: PresentRecords,
     kinds: Collection[Kind],
     releasing: ReleaseBuilder | None,
+    renewing: RenewalBuilder | None = None,
     revision: int = 0,
 ) -> list[ArchivedRecord]:
     """Return the records after a restore (see `RecordStore.restore`). Added records get this revision."""
@@ -147,11 +148,19 @@ def merge(
         else:
             kept.append(row)
     rows = restored + kept if present.has_cluster else list(backup)
+    if renewing is not None and not present.has_cluster:
+        renewed = {(put.kind, put.uid): put for put in renewing([row.record for row in backup])}
+        rows = [row for row in rows if (row.record.kind, row.record.uid) not in renewed]
+        rows.extend(_build_row(put, revision) for put in renewed.values())
     if releasing is not None:
         names_after = {name for row in restored for name in row.references}
         for put in releasing(names_before if present.is_complete else None, names_after):
-            rows.append(ArchivedRecord(Record(put.kind, put.uid, revision, put.body, put.name), tuple(put.references)))
+            rows.append(_build_row(put, revision))
     return rows
+
+
+def _build_row(put: Put, revision: int) -> ArchivedRecord:
+    return ArchivedRecord(Record(put.kind, put.uid, revision, put.body, put.name), tuple(put.references))
 
 
 def _insert_records(connection: sqlite3.Connection, rows: Iterable[ArchivedRecord]) -> None:

@@ -112,7 +112,10 @@ def issuer_key(issuer: object, members: ClusterMembers) -> str:
 def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:
     """Decode the claims of a verified payload. Raises Unauthorized if one is missing or invalid."""
     if payload.get("aud") != cluster:
-        raise Unauthorized("the token is for another cluster (aud)")
+        raise Unauthorized(
+            "the token is for another cluster (aud), or from before a join, a leave, a recovery or the restore of a "
+            "corrupt database"
+        )
     subject = payload.get("sub")
     if not isinstance(subject, str) or not is_valid_subject(subject):
         raise Unauthorized("the token has no valid subject (sub)")

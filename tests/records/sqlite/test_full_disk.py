@@ -161,6 +161,7 @@ async def test_a_restore_on_a_full_disk_removes_nothing(disk: SmallDisk, tmp_pat
         replaced = await store.restore(tmp_path / "backup.db")
     disk.fill()
     async with SqliteStore.open(DISKS, path) as store:
+        assert await store.has_intact_cluster()
         with pytest.raises(Unavailable, match="cannot restore the database: the disk is full"):
             await store.restore(tmp_path / "backup.db")
         assert await store.list_references() == {"files/0", "files/1", "files/2"}

@@ -13,7 +13,7 @@ from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
 from agent.records.record import Kind, Record
-from agent.records.record_store import Change, Delete, ReleaseBuilder
+from agent.records.record_store import Change, Delete, ReleaseBuilder, RenewalBuilder
 
 Key = tuple[Kind, str]
 
@@ -138,8 +138,16 @@ class MemoryStore:
         except (OSError, msgspec.DecodeError) as err:
             raise InvalidValue("cannot read this backup: it is not a backup") from err
 
+    async def has_intact_cluster(self) -> bool:
+        """A `problem` affects all records."""
+        return not self.problem
+
     async def restore(
-        self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None
+        self,
+        source: Path,
+        kinds: Collection[Kind] = tuple(Kind),
+        releasing: ReleaseBuilder | None = None,
+        renewing: RenewalBuilder | None = None,
     ) -> Path:
         """Replace the records. The old records are written beside `source`."""
         try:
@@ -153,6 +161,8 @@ class MemoryStore:
         before, after = _names(self._rows, kinds), _names(brought, kinds)
         self._rows = {key: row for key, row in brought.items() if self.problem or key[0] in kinds} | stay
         self.revision = max(self.revision, revision) + 1
+        for put in renewing([row.record for row in rows]) if renewing and self.problem else ():
+            _apply(self._rows, put, self.revision)
         for put in releasing(None if self.problem else before, after) if releasing else ():
             _apply(self._rows, put, self.revision)
         self.problem = None

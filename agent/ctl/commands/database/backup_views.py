@@ -6,7 +6,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.base.text.advice import Message, ctl, moment
+from agent.base.text.advice import Message, ctl, moment, new_token_command
 from agent.base.text.formatting import format_bytes, join_some
 from agent.ctl.commands.database.results import Restoration, RestoreProposal, SavedFile
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
@@ -61,6 +61,8 @@ def restore_plan(plan: RestorePlan) -> Iterator[Block]:
         yield f"These are the objects of the backup. The current ones are unknown: {plan.unreadable}"
     else:
         yield f"{_count_changes(plan.steps, 'add', 'change', 'remove')}, {plan.same} the same."
+    if plan.ends_tokens:
+        yield "The revocations of the current database cannot be read, so the restore ends all earlier tokens."
 
 
 def restore_proposal(proposal: RestoreProposal) -> Iterator[Block]:
@@ -89,6 +91,9 @@ def restored(done: Restoration) -> Iterator[Block]:
         until = moment(result.until, "until ")
         names = join_some(result.names, _MAX_FILENAMES, total=result.total)
         yield Message("Only the former database refers to {}. These files count as referenced {}.", names, until)
+    if result.ends_tokens:
+        yield "The former revocations are lost, so all earlier tokens have ended, and the cluster has a new id."
+        yield Message("Give each client a new token, such as: {}", new_token_command())
 
 
 def records_saved(saved: SavedFile) -> Iterator[Block]:

@@ -20,7 +20,7 @@ from agent.files.references.roots.boot_commands import BOOT_TEXT
 
 _ENTRY = f"u:{AGENT_USER}:rX"
 _APPLY_MASK = r"s/...\s*#effective://g"
-"""For sed. The agent's entry needs a wider mask (acl(5)), so each other entry keeps only what the old one left of it."""
+"""For sed. The agent's entry needs a wider mask (acl(5)), so each other entry keeps only its effective rights."""
 _DROP_IGNORED = r"/mask::---\sother::-*[rwx]/s/\w+:[0-9]+:...//g"
 """For sed. With an empty mask, Linux ignores the named entries, and their users have the rights of `other`."""
 _GRANT = f'getfacl -acnp "$p" | sed -Ez "{_APPLY_MASK};{_DROP_IGNORED}" | setfacl --mask --set-file=- -m {_ENTRY} "$p"'
