@@ -15,6 +15,7 @@ from agent.records.etcd.key_layout import KeyLayout, RecordKey
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Put
+from tests.support.agents.cluster_heads import cluster_heads
 from tests.support.agents.local_head import LocalHead
 from tests.support.etcd.members import client, one_etcd, open_store, root
 from tests.support.fakes.cluster_members import ME, PEER
@@ -92,3 +93,17 @@ async def test_in_etcd_the_tokens_end_on_all_heads_if_revocations_are_lost(
         assert (cluster.body["id"] != "ours") is is_renewed
         assert (await other.get(Kind.TOKEN, "t")).body.get("revoked", False) is is_renewed
         await other.commit(Put(cluster.kind, cluster.uid, cluster.body, expect=cluster.revision))
+
+
+@pytest.mark.release
+async def test_ended_tokens_stay_so_in_a_cluster_that_the_head_forms(tmp_path):
+    async with cluster_heads(tmp_path, 2) as (first, second):
+        ended = await first.make_token("ImagesRead")
+        backup = (await first.data("POST", "/database/backups"))["name"]
+        corrupt(first)
+        await restore(first, backup)
+        valid = await first.make_token("ImagesRead")
+        await first.form()
+        await second.join(first)
+        await wait_for(lambda: second.records.has_quorum)
+        assert await list_accepted(second, ended, valid) == [valid]
