@@ -11,6 +11,7 @@ from typing import Any
 
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.text.advice import Command, Message, Text, ctl, new_token_command
+from agent.base.text.formatting import rfc3339
 from agent.base.text.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
 
@@ -57,6 +58,11 @@ class Claims:
     """Identifies the token in the audit log. It is not secret."""
     lifespan: timedelta | None = None
     """For how long it was issued, if it says so."""
+
+    @property
+    def issued(self) -> datetime | None:
+        """When it was issued, by the issuer's clock."""
+        return self.expires - self.lifespan if self.lifespan else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +112,10 @@ def issuer_key(issuer: object, members: ClusterMembers) -> str:
 def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:
     """Decode the claims of a verified payload. Raises Unauthorized if one is missing or invalid."""
     if payload.get("aud") != cluster:
-        raise Unauthorized("the token is for another cluster (aud)")
+        raise Unauthorized(
+            "the token is for another cluster (aud), or from before a join, a leave, a recovery or the restore of a "
+            "corrupt database"
+        )
     subject = payload.get("sub")
     if not isinstance(subject, str) or not is_valid_subject(subject):
         raise Unauthorized("the token has no valid subject (sub)")
@@ -153,6 +162,20 @@ def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> No
         raise RejectedToken(claims, "the token has expired", code="expired")
     if claims.not_before is not None and now + LEEWAY < claims.not_before:
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
+    if claims.issued is not None and is_premature(claims.issued, claims.expires, now):
+        reason = Message(
+            "the token was issued in the future, at {}: its issuer's clock was ahead, or this head's clock is behind",
+            rfc3339(claims.issued),
+        )
+        raise RejectedToken(claims, reason)
+
+
+def is_premature(issued: datetime, expires: datetime, now: datetime) -> bool:
+    """Return whether a token's time of issue is further ahead than its lifespan, and than `LEEWAY`.
+
+    A stricter rule would lock long-lived clients, such as Prometheus, out of a head whose clock is behind.
+    """
+    return issued - now > max(expires - issued, LEEWAY)
 
 
 def replacement_command(claims: Claims, *more_permissions: str) -> Command:
