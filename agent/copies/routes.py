@@ -42,7 +42,8 @@ async def send_copy(request: RequestContext, copies: CopyService, spares: SpareF
     else:
         opening = copies.open_to_send(filename)
     async with opening as file:
-        return await send_file(request, file, int(file.status.st_ctime))  # Unlike the mtime, it never goes back.
+        modified = int(file.status.st_ctime)  # Unlike the mtime, it never goes back.
+        return await send_file(request, file, modified, is_private=await file.is_private())
 
 
 @Route(LIST_SPARES, RouteAccess.OTHER_HEAD, parameters=("filename",), has_transient_refusals=True)

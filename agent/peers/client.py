@@ -96,10 +96,17 @@ class HttpPeerClient(PeerClient):
     @override
     @asynccontextmanager
     async def stream(
-        self, uid: str, path: str, headers: Mapping[str, str], *, buffer: int = STREAM_BUFFER
+        self,
+        uid: str,
+        path: str,
+        headers: Mapping[str, str],
+        *,
+        buffer: int = STREAM_BUFFER,
+        on_headers: Callable[[Mapping[str, str]], object] | None = None,
     ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
         """Open a stream of another head, and read up to twice `buffer` bytes ahead. Raises Unavailable or NotFound."""
         target = self.target(uid)
+        name = Message.of(advice.head(uid, "head "))
 
         async def check_credentials(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             async for chunk in chunks:
@@ -112,7 +119,7 @@ class HttpPeerClient(PeerClient):
 
         async with (
             client_session(target.context, self.ack_timeout, uid) as client,
-            open_stream(client, Message.of(advice.head(uid, "head ")), target.url, path, headers, buffer) as answer,
+            open_stream(client, name, target.url, path, headers, buffer, on_headers) as answer,
         ):
             yield replace(answer, uid=uid) if isinstance(answer, PeerResponse) else check_credentials(answer)
 

@@ -144,11 +144,18 @@ async def send_request(
 
 @asynccontextmanager
 async def open_stream(
-    client: aiohttp.ClientSession, name: Text, url: str, path: str, headers: Mapping[str, str], buffer: int
+    client: aiohttp.ClientSession,
+    name: Text,
+    url: str,
+    path: str,
+    headers: Mapping[str, str],
+    buffer: int,
+    on_headers: Callable[[Mapping[str, str]], object] | None = None,
 ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
     """Open a stream of an agent. Yields its chunks, or the response if it is JSON. Raises Unavailable.
 
     aiohttp reads up to twice `buffer` bytes ahead. If the caller reads slowly, the other agent closes the stream.
+    `on_headers` gets the headers of a stream before its first chunk.
     """
     all_headers = {"Accept-Encoding": "identity", **headers}
     try:
@@ -164,6 +171,8 @@ async def open_stream(
         else:
             if buffer > STREAM_BUFFER and response.connection and (transport := response.connection.transport):
                 widen_read_buffer(transport, buffer // 4)
+            if on_headers:
+                on_headers(response.headers)
             yield _read_chunks(response, name)
 
 

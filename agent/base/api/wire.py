@@ -7,6 +7,8 @@ from typing import Self, TypedDict
 
 from agent.base.text.advice import AdviceStep, Command, Message, Text
 
+PRIVATE_HEADER = "X-Private"
+"""Is `1` on an upload, or on a file for another head, if other users cannot read the source."""
 SEARCH_ID_HEADER = "X-Question"
 """A random ID on the requests of one command to several heads. Each head then searches its store once for all.
 

@@ -69,6 +69,12 @@ class _Transfer:
     """The heads that have sent the bytes of the partial file. None stands for an earlier attempt."""
     spare_id: str | None = None
     """The spare copy that is being tried, in place of a head's own."""
+    is_private: bool = False
+    """Whether other users cannot read the source that has answered last."""
+
+    def note_private(self, is_private: bool) -> None:  # noqa: FBT001  It is a callback.
+        """Note what a source says about its copy."""
+        self.is_private = is_private
 
 
 class Fetcher:
@@ -163,6 +169,7 @@ class Fetcher:
                 transfer.spare_id = spare.id
                 with suppress(_SourceFailed):
                     while (uid, spare.id, checksum) not in self._bad_spares:
+                        await self._probe(transfer, uid, spare.size)
                         if fetched := await self._receive(transfer, uid, checksum, spare.size):
                             return fetched
                         # If bytes of an earlier attempt were used, those may be the corrupt ones: restart from byte 0.
@@ -180,9 +187,7 @@ class Fetcher:
             checksum, size = await self._measure(uid, file)
         if file.checksum not in (None, checksum):
             raise _SourceFailed("its copy is damaged")
-        # To resume, the whole partial file is hashed again. So first check that the head can send the last byte.
-        async with aclosing(self._read(transfer, uid, max(0, size - 1))) as chunks:
-            await anext(chunks, None)
+        await self._probe(transfer, uid, size)
         while True:
             if fetched := await self._receive(transfer, uid, checksum, size):
                 return fetched
@@ -193,6 +198,14 @@ class Fetcher:
                 raise _SourceFailed("its copy is intact, but arrived damaged")
             # Another sender or a power failure had corrupted the partial file: restart from byte 0.
             transfer.senders.clear()
+
+    async def _probe(self, transfer: _Transfer, uid: str, size: int) -> None:
+        """Check that a source can send the last byte, because to resume, the whole partial file is hashed again.
+
+        If that file is complete, only this read tells whether the source is private.
+        """
+        async with aclosing(self._read(transfer, uid, max(0, size - 1))) as chunks:
+            await anext(chunks, None)
 
     async def _measure(self, uid: str, file: NamedFile) -> tuple[Checksum, int]:
         try:
@@ -224,6 +237,7 @@ class Fetcher:
                 incoming.discard()
                 return None
             await self._check_still_named(transfer.file)
+            incoming.is_private = transfer.is_private
             status = await transfer.install(incoming)
             return FetchedFile(status, checksum, transfer.progress.source)
 
@@ -264,9 +278,9 @@ class Fetcher:
         filename = transfer.file.filename
         spare_id = transfer.spare_id
         if spare_id and uid == self._live.config.head.uid:
-            source = self._spares.read(filename, spare_id, offset)
+            source = self._spares.read(filename, spare_id, offset, transfer.note_private)
         else:
-            source = self._sources.read(uid, filename, spare_id, offset)
+            source = self._sources.read(uid, filename, spare_id, offset, transfer.note_private)
         waited = 0.0
         received = 0
         try:

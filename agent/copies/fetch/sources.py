@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import Checksum, parse_checksum
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.copies import compat
@@ -78,12 +79,21 @@ class PeerSources:
                 return LIST_SPARES.decode(response.data)[:MAX_SPARES]
         return []
 
-    async def read(self, uid: str, filename: str, spare_id: str | None, offset: int) -> AsyncGenerator[bytes, None]:
-        """Yield the bytes of a head's copy, or of its spare one, from `offset` on."""
+    async def read(
+        self, uid: str, filename: str, spare_id: str | None, offset: int, note_private: Callable[[bool], None]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a head's copy, or of its spare one, from `offset` on.
+
+        Before that, `note_private` learns whether other users cannot read that copy.
+        """
+
+        def read_headers(headers: Mapping[str, str]) -> None:
+            note_private(headers.get(PRIVATE_HEADER) == "1")
+
         path = READ_CONTENT.query(filename=filename, spare=spare_id or None).path
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         try:
-            async with self._peers.stream(uid, path, headers, buffer=_BUFFER_BYTES) as answer:
+            async with self._peers.stream(uid, path, headers, buffer=_BUFFER_BYTES, on_headers=read_headers) as answer:
                 if isinstance(answer, PeerResponse):
                     raise _refusal(answer)
                 async for chunk in answer:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Collection
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -78,10 +78,13 @@ class SpareFinder:
         async with open_stored_file(self._disks, self._root, *locations[spare_id]) as stored:
             yield stored
 
-    async def read(self, filename: str, spare_id: str, offset: int) -> AsyncGenerator[bytes, None]:
-        """Yield the bytes of a spare copy, from `offset` on."""
+    async def read(
+        self, filename: str, spare_id: str, offset: int, note_private: Callable[[bool], None]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a spare copy, from `offset` on. Before that, `note_private` learns if it is private."""
         try:
             async with self.open(filename, spare_id) as stored, aclosing(stored.blocks(offset, stored.size)) as blocks:
+                note_private(await stored.is_private())
                 async for block in blocks:
                     yield block
         except NotFound as err:

@@ -171,8 +171,21 @@ class CopyChecker:
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
         """Store the checksum that was computed while a file was written, so that it need not be read."""
-        reading = CopyReading(FileStamp.of(status), checksum, at=self._now())
-        return await self._store_reading(file, reading, is_written=True)
+        reading = CopyReading(FileStamp.of(status), checksum, at=self._now(), is_written=True)
+        return await self._store_reading(file, reading)
+
+    async def has_written(self, stamp: FileStamp) -> bool:
+        """Return whether this head has written the file with this stamp."""
+        readings = await self._load()
+        return any(reading.is_written and reading.stamp.has_same_content(stamp) for reading in readings.values())
+
+    async def follow_chmod(self, before: FileStamp, after: FileStamp) -> None:
+        """Keep the readings of a file valid after the agent has changed its mode, and so its ctime."""
+        readings = await self._load()
+        for name, reading in readings.items():
+            if reading.stamp == before:
+                readings[name] = replace(reading, stamp=before._replace(ctime=after.ctime))
+                self._is_saved = False
 
     async def remember_failure(
         self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
@@ -255,9 +268,7 @@ class CopyChecker:
             return bool(copy.file.checksums) or has_failed
         return mode == "all"
 
-    async def _store_reading(
-        self, file: NamedFile, new: CopyReading, found: FoundFile | None = None, *, is_written: bool = False
-    ) -> Copy:
+    async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
         readings = await self._load()
         found = found or FoundFile(file.filename, new.stamp)
         old = readings.get(file.filename)
@@ -267,9 +278,10 @@ class CopyChecker:
             recorded = old.recorded
         new = replace(new, recorded=recorded)
         if old:
-            named_in = old.named_in if old.stamp.has_same_content(new.stamp) else None
-            new = replace(new, named_in=named_in, lost_by=old.lost_by, earlier_mtime=old.intact_mtime)
-        elif is_upload_name(file.filename) and not file.fields and not is_written:
+            new = replace(new, lost_by=old.lost_by, earlier_mtime=old.intact_mtime)
+            if old.stamp.has_same_content(new.stamp):
+                new = replace(new, named_in=old.named_in, is_written=new.is_written or old.is_written)
+        elif is_upload_name(file.filename) and not file.fields and not new.is_written:
             new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
         readings[file.filename] = new
         self._is_saved = False

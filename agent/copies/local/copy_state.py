@@ -75,6 +75,8 @@ class CopyReading(Struct, frozen=True):
     """The id of the cluster in whose records this head has last seen the file, with this content."""
     lost_by: Loss | None = None
     """How it has lost its last object. An upload that this head has only found counts as lost with the records."""
+    is_written: bool = False
+    """This head has written this content, as an upload or a copy."""
 
     @property
     def is_read(self) -> bool:

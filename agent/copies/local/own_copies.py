@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import os
+import stat
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
+
+import structlog
 
 from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks.disks import Disks
-from agent.base.errors import Conflict
+from agent.base.errors import Conflict, NotFound, Unavailable
 from agent.base.text.advice import Message, ctl, operands
 from agent.config import LiveConfig
 from agent.copies.local.catalog import FileCatalog
@@ -27,6 +30,9 @@ from agent.files.file_store import FileStore
 from agent.files.references.service import References
 from agent.files.trash.service import TrashService
 from agent.files.unused.exposed_files import explain_obstacle
+from agent.files.upload_names import is_upload_name
+
+log = structlog.get_logger()
 
 _RETRY_DELAYS = (0.05, 0.15, 0.4, 1.4)
 """Seconds between the attempts to move a copy that is in use. A download or a check may be about to close it."""
@@ -103,18 +109,39 @@ class OwnCopies:
         file = await self._catalog.find_with_checksum(filename)
         return file.checksums if file else await self.last_recorded(filename)
 
+    async def make_readable(self, filename: str) -> bool:
+        """Let all users read a file, if it is this head's upload or copy. Return whether they now may."""
+        with suppress(NotFound, Unavailable, OSError):
+            async with open_stored_file(self._disks, self._live.config.files.root, filename) as stored:
+                before = FileStamp.of(stored.status)
+                # The owner alone proves nothing: a site may have given its whole store to the agent.
+                is_own = is_upload_name(filename) or await self._checker.has_written(before)
+                if not is_own or stored.status.st_uid != os.geteuid():
+                    return False
+                status = await stored.make_readable()
+                await self._checker.follow_chmod(before, FileStamp.of(status))
+                if status.st_mode & stat.S_IROTH:  # Some file systems ignore a chmod.
+                    log.info("File made readable for a boot set", filename=filename)
+                    return True
+        return False
+
     async def replace(self, copy: Copy, incoming: IncomingFile) -> os.stat_result:
         """Give a verified file the name of a missing or damaged copy. A damaged one goes to the trash.
+
+        As with `cp`, the file that is replaced decides whether the new one is private: nodes may be booting from it.
 
         Raises Conflict, with the code `changed` or `exists` if the name no longer leads to what was judged.
         """
         if copy.state is not CopyState.DAMAGED:
             return await incoming.rename(copy.filename)
+        was_private = await self._has_private_mode(copy.filename)
         delays = list(_RETRY_DELAYS)
         while True:
             async with self._trash.restore_lock:
                 obstacle = await self._move_to_trash(copy)
                 if obstacle is None:
+                    if was_private is not None:
+                        incoming.is_private = was_private
                     return await incoming.rename(copy.filename)
             if obstacle is not IN_USE or not delays:
                 reason = await explain_obstacle(self._references, copy.filename, obstacle)
@@ -148,6 +175,13 @@ class OwnCopies:
             finally:
                 if stored.failure:
                     await self._checker.remember_failure(file, FileStamp.of(stored.status), stored.failure)
+
+    async def _has_private_mode(self, filename: str) -> bool | None:
+        """Return whether the mode of a file keeps other users out. None if the file cannot be opened."""
+        with suppress(NotFound, Unavailable):
+            async with open_stored_file(self._disks, self._live.config.files.root, filename) as stored:
+                return not stored.status.st_mode & stat.S_IROTH
+        return None
 
     async def _move_to_trash(self, copy: Copy) -> Obstacle | None:
         """Return None if the name is free now. Raises Conflict if it leads to another file than the judged one."""

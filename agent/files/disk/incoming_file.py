@@ -27,6 +27,7 @@ from agent.files.disk.syscalls import allocate, try_lock
 
 _MODE = 0o644
 """The site's web server reads the file as another user. The unit's umask would forbid that."""
+_PRIVATE_MODE = 0o640
 _FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _WRITEBACK_BYTES = 16 * BLOCK_BYTES
 """So much is written to the disk at once. One fsync of gigabytes would stall a database on the same disk."""
@@ -49,6 +50,8 @@ class IncomingFile:
     ) -> None:
         self.size = 0
         """The bytes so far, with those of an earlier attempt."""
+        self.is_private = False
+        """Whether other users may not read the file once it has its name. Until then, only the agent may."""
         self._root = root
         self._temporary = temporary
         self._reserve = reserve
@@ -76,13 +79,18 @@ class IncomingFile:
         """Write everything to the disk. Returns the checksum of the whole file."""
         await self._submit()
         await self._wait()
-        await self._run(self._sync)
+        await self._run(lambda: os.fsync(self._fd))
         return self._hasher.checksum
 
     async def rename(self, filename: str) -> os.stat_result:
         """Give the file its name, durably, and create its directories. Raises Conflict (`exists`) if it is taken."""
         with self._explained():
             return await self._thread.run(lambda: self._rename(filename))
+
+    async def is_store_open(self) -> bool:
+        """Return whether all users may enter the store."""
+        with self._explained():
+            return await self._thread.run(lambda: bool(os.fstat(self._store.fd).st_mode & stat.S_IXOTH))
 
     def discard(self) -> None:
         """Do not keep a resumable file, for example because its checksum is wrong."""
@@ -189,12 +197,11 @@ class IncomingFile:
             self._flushed = self._written
         self._hasher.update(block)
 
-    def _sync(self) -> None:
-        os.fchmod(self._fd, _MODE)
-        os.fsync(self._fd)
-
     def _rename(self, filename: str) -> os.stat_result:
         require_mounted((self._root / filename).parent)
+        if self._fd >= 0:  # Otherwise an earlier attempt has set the mode, and closed the file.
+            os.fchmod(self._fd, _PRIVATE_MODE if self.is_private else _MODE)
+            os.fsync(self._fd)
         with ExitStack() as stack:
             directory, temporary = self._store.open_parent(self._temporary)
             stack.callback(os.close, source := os.dup(directory))

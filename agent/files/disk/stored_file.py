@@ -26,7 +26,10 @@ from agent.files.paths import escape_non_utf8
 class OpenFile:
     """An open file of the store. Reads raise Unavailable."""
 
-    def __init__(self, filename: str, fd: int, status: os.stat_result, thread: FileThread) -> None:
+    def __init__(
+        self, filename: str, fd: int, status: os.stat_result, directories: Sequence[Path], thread: FileThread
+    ) -> None:
+        """`directories` are those between the store and the file. For a removed file, they are its former ones."""
         self.filename = filename
         self.status = status
         """The status when it was opened."""
@@ -36,6 +39,7 @@ class OpenFile:
         self.failure: Unavailable | None = None
         """The last error that the disk gave."""
         self._fd = fd
+        self._directories = directories
         self._thread = thread
 
     async def blocks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
@@ -73,6 +77,24 @@ class OpenFile:
             return await self._thread.run(lambda: kernel_release(lambda start, size: os.pread(self._fd, size, start)))
         return None
 
+    async def is_private(self) -> bool:
+        """Return whether its mode, or that of a directory between the store and it, keeps other users out.
+
+        The store's own mode does not count: the other heads of a new one may still serve their stores directly.
+        """
+        if not self.status.st_mode & stat.S_IROTH:
+            return True
+        return await self._thread.run(lambda: any(map(_is_closed, self._directories)))
+
+    async def make_readable(self) -> os.stat_result:
+        """Let all users read the file, and return its new status. Raises OSError."""
+
+        def work() -> os.stat_result:
+            os.fchmod(self._fd, stat.S_IMODE(self.status.st_mode) | stat.S_IROTH)
+            return os.fstat(self._fd)
+
+        return await self._thread.run(work)
+
     def _drop_cache(self) -> None:
         with suppress(OSError):  # The kernel drops only pages that are written. A read-only disk has no others.
             os.fdatasync(self._fd)
@@ -105,16 +127,20 @@ async def open_stored_file(
     opened: list[int] = []
     try:
         try:
-            status = await thread.run(partial(_open, root, filename, trash_slot, opened.append))
+            path, status = await thread.run(partial(_open, root, filename, trash_slot, opened.append))
         except OSError as err:
             raise _read_error(filename, err) from err
-        yield OpenFile(filename, opened[0], status, thread)
+        directories = [root / parent for parent in Path(path).parents[:-1]]
+        yield OpenFile(filename, opened[0], status, directories, thread)
     finally:
         await thread.close(lambda: os.close(opened[0]) if opened else None)
 
 
-def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int], None]) -> os.stat_result:
-    """Open the file, and pass its descriptor to `keep`: a cancelled caller gets no result."""
+def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int], None]) -> tuple[str, os.stat_result]:
+    """Open the file, and pass its descriptor to `keep`: a cancelled caller gets no result.
+
+    Returns its name with the links resolved, and its status.
+    """
     shown = escape_non_utf8(filename)
     not_regular = NotFound(f"{shown} is not a regular file inside the store of this head", code="no-file")
     with StoreRoot(root) as store:
@@ -124,6 +150,7 @@ def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int
                 path = resolve_symlinks(store, [filename]).get(filename, "")
             if not path or "/." in f"/{path}":
                 raise not_regular
+            resolved = path
             if trash_slot is not None:
                 path = f"{TRASH_NAME}/{path_in_trash(trash_slot, path)}"
             directory, name = store.open_parent(path)  # It follows no link that was made meanwhile.
@@ -141,7 +168,14 @@ def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int
             raise
     if not stat.S_ISREG((status := os.fstat(fd)).st_mode):
         raise not_regular
-    return status
+    return resolved, status
+
+
+def _is_closed(directory: Path) -> bool:
+    try:
+        return not directory.stat().st_mode & stat.S_IXOTH
+    except OSError:  # The directory of a removed file may be gone.
+        return False
 
 
 def _read_error(filename: str, err: OSError) -> Unavailable:

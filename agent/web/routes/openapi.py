@@ -12,6 +12,7 @@ import msgspec
 
 from agent import __version__
 from agent.base.api.endpoint import Endpoint
+from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.text.advice import AdviceStep
 from agent.web.cluster.scope import SCOPES, ClusterScopeMeta
 from agent.web.request.context import RequestContext, Result
@@ -76,6 +77,12 @@ _COMPONENTS: dict[str, Any] = {
             "name": "Repr-Digest",
             "in": "header",
             "description": "What the file must be (RFC 9530), as `sha-256=:BASE64:`. A mismatch changes nothing.",
+            "schema": {"type": "string"},
+        },
+        PRIVATE_HEADER: {
+            "name": PRIVATE_HEADER,
+            "in": "header",
+            "description": "`1` gives the file the mode 0640, if all users may enter the store.",
             "schema": {"type": "string"},
         },
     },
@@ -236,7 +243,7 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
     if FILE_TYPE in route.media_types:
         headers += _DOWNLOAD_HEADERS
     if route.endpoint.body is bytes and not route.file_parts:
-        headers.append("Repr-Digest")
+        headers += ("Repr-Digest", PRIVATE_HEADER)
     return [
         *(
             {"name": name, "in": "path", "required": True, "schema": text}

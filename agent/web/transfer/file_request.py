@@ -12,6 +12,7 @@ from typing import Any
 from aiohttp import BodyPartReader, MultipartReader
 from aiohttp.http import HttpProcessingError
 
+from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.errors import BadRequest, ContentTooLarge, InvalidValue
 from agent.base.text.forms import decode_text
@@ -52,6 +53,7 @@ class FileBody:
     ) -> None:
         _check_is_plain(headers)
         self.size = size
+        self.is_private = headers.get(PRIVATE_HEADER) == "1"
         self._request = request
         self._read = read
         self._expected = parse_digests(headers.items())

@@ -16,6 +16,7 @@ from typing import Protocol
 import structlog
 from aiohttp import web
 
+from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.errors import AgentError, PreconditionFailed, RangeNotSatisfiable
 from agent.base.text.advice import Worded
 from agent.web.request.context import RequestContext, Result
@@ -42,7 +43,9 @@ class ResponseFile(Protocol):
         """Yield the bytes from `start` up to `end`. Raises AgentError."""
 
 
-async def send_file(request: RequestContext, file: ResponseFile, modified: int | None = None) -> Result:
+async def send_file(
+    request: RequestContext, file: ResponseFile, modified: int | None = None, *, is_private: bool = False
+) -> Result:
     """Answer GET or HEAD. Raises PreconditionFailed and RangeNotSatisfiable.
 
     `modified` is the Last-Modified in seconds since the epoch. No other content of this path may have had it.
@@ -50,6 +53,8 @@ async def send_file(request: RequestContext, file: ResponseFile, modified: int |
     """
     http = request.http
     response = web.StreamResponse(headers={"ETag": file.etag, "Accept-Ranges": "bytes"})
+    if is_private:
+        response.headers[PRIVATE_HEADER] = "1"
     if modified is not None:
         response.last_modified = min(modified, int(time.time()))  # RFC 9110, 8.8.2.1
     check_unchanged(http, file.etag, modified)

@@ -33,6 +33,15 @@ async def test_a_file_gets_its_name_when_it_is_whole(tmp_path):
         assert await stored.checksum("sha1") == parse_checksum(f"SHA1:{hashlib.sha1(DATA).hexdigest().upper()}")
 
 
+async def test_only_the_agent_reads_a_file_before_it_has_its_name(tmp_path):
+    async with receive_file(DISKS, tmp_path, ".a.part", None, NONE) as file:
+        await file.write(b"secret")
+        await file.finish()
+        assert (tmp_path / ".a.part").stat().st_mode & 0o777 == 0o600
+        file.is_private = True
+        assert (await file.rename("a")).st_mode & 0o777 == 0o640
+
+
 async def test_blocks_that_were_read_do_not_wait_for_the_garbage_collector(tmp_path):
     (tmp_path / "a").write_bytes(bytes(32 * BLOCK_BYTES))
     gc.disable()

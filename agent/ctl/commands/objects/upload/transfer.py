@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterable, Mapping
 from contextlib import closing, suppress
 
 from agent.base.api.endpoint import Data, Endpoint, Meta
+from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import BLOCK_BYTES, Checksum, Hasher
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.client.connection import AgentEndpoint, begin_request, send_request
@@ -34,15 +35,16 @@ def upload_object(
     """Send fields and files in one request. The agent changes nothing before its last line. Raises CliError."""
     boundary = secrets.token_hex(24)
 
-    def begin_part(name: str, size: int | None) -> bytes:
+    def begin_part(name: str, size: int | None, *, is_private: bool = False) -> bytes:
         length = "" if size is None else f"Content-Length: {size}\r\n"
-        return f'\r\n--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n{length}\r\n'.encode()
+        private = f"{PRIVATE_HEADER}: 1\r\n" if is_private else ""
+        return f'\r\n--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n{length}{private}\r\n'.encode()
 
     def iter_pieces() -> Generator[bytes, None, None]:
         text = json.dumps(fields).encode()
         yield begin_part("fields", len(text)) + text
         for name, file in files.items():
-            yield begin_part(name, file.size)
+            yield begin_part(name, file.size, is_private=file.is_private)
             yield from file.blocks("upload")
         yield f"\r\n--{boundary}--\r\n".encode()
 
