@@ -6,7 +6,7 @@ import errno
 import math
 import os
 import stat
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
@@ -20,9 +20,11 @@ from agent.base.disks.durable_files import write_atomically
 from agent.base.disks.mounts import require_mounted
 from agent.base.errors import Unavailable
 from agent.base.host import selinux
+from agent.base.text.advice import Command
 from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
+from agent.boot.web_access import admit_command, may_web_server_enter
 
 log = structlog.get_logger()
 
@@ -60,7 +62,11 @@ class Update(Struct, frozen=True):
     overlaps_store: bool = False
     """A symbolic link puts the directory into the store, or the reverse. Then, too, the agent has changed nothing."""
     closed: Sequence[Path] = ()
-    """The directories on the way to the sets and their files that other users may not enter."""
+    """The directories on the way to the sets and their files that the web server may be unable to enter."""
+    admit_command: Command | None = None
+    """Lets the web server enter them."""
+    private: Set[str] = frozenset()
+    """The files that hold back a set because not all users may read them, relative to the store."""
     wrong_labels: Mapping[str, Sequence[WrongLabel]] = {}
     """Those of the active sets, by the name of the boot configuration. They hold back no set."""
     next_removal: float = math.inf
@@ -146,7 +152,17 @@ class BootDirectory:
         closed = self._find_closed(self._stamps)
         unlinked_since = [since for set_id, since in self._unlinked_since.items() if set_id in listing.sets]
         next_removal = math.inf if min_age is None else min(unlinked_since, default=math.inf) + min_age
-        return Update(states, written, closed=closed, wrong_labels=wrong_labels, next_removal=next_removal)
+        problems = [state.problem for state in states if state.problem]
+        private = {os.path.relpath(problem.path, store) for problem in problems if problem.cause is BootCause.PRIVATE}
+        return Update(
+            states,
+            written,
+            closed=closed,
+            admit_command=admit_command(closed) if closed else None,
+            private=private,
+            wrong_labels=wrong_labels,
+            next_removal=next_removal,
+        )
 
     def _prepare(self) -> None:
         """Also fails if there is nothing to write now, so that the next change does not come as a surprise."""
@@ -261,7 +277,7 @@ class BootDirectory:
     def _find_closed(self, paths: Iterable[str]) -> list[Path]:
         places = {self.root.resolve(), *map(Path, {os.path.dirname(path) for path in paths})}
         directories = sorted({one for place in places for one in (place, *place.parents)})
-        return [one for one in directories if one.exists() and not one.stat().st_mode & stat.S_IXOTH]
+        return [one for one in directories if one.exists() and not may_web_server_enter(one)]
 
 
 def _make_directory(path: Path) -> None:

@@ -39,11 +39,15 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         return [failed(CHECK, THIS_HEAD, detail, todo, cause="boot-foreign", items=update.foreign)]
     if update.closed:
         items = [escape_non_utf8(str(path)) for path in update.closed]
-        fix = command("chmod", "o+x", *update.closed, root=True)
+        chmod = command("chmod", "o+x", *update.closed, root=True)
         detail = Message(
             "the web server may be unable to read the boot sets: not all users may enter {}", Path(items[0])
         )
-        todo = Message("unless a group or an ACL gives it access, run `{}`", fix)
+        todo = Message(
+            "unless it has access already, admit its user: `{}`. Without ACLs, admit all users: `{}`",
+            update.admit_command,
+            chmod,
+        )
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
         findings.append(_report_labels(update.wrong_labels))

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import structlog
 from msgspec import Struct
+from msgspec.structs import replace
 
 from agent.base.clock import Clock
 from agent.base.disks.disks import DiskHangs, Disks
@@ -34,6 +35,7 @@ log = structlog.get_logger()
 
 T = TypeVar("T")
 FindFaults = Callable[[Set[str]], Awaitable[Mapping[str, BootProblem]]]
+MakeReadable = Callable[[str], Awaitable[bool]]
 
 JOB = "boot directory"
 INTERVAL = 10.0
@@ -132,6 +134,7 @@ class BootKeeper:
         disk: BootDisk,
         store: RecordStore,
         find_faults: FindFaults,
+        make_readable: MakeReadable,
         is_witness: Callable[[], bool],
         live: LiveConfig,
         clock: Clock,
@@ -140,6 +143,7 @@ class BootKeeper:
         self._disk = disk
         self._store = store
         self._find_faults = find_faults
+        self._make_readable = make_readable
         self.is_witness = is_witness
         self._live = live
         self._clock = clock
@@ -198,9 +202,17 @@ class BootKeeper:
         needed = {name for plan in plans for name in plan.files.values()}
         faults = await self._find_faults(needed.union(directory.filenames or ()))
         min_age, monotonic = config.files.min_age if is_certain else None, self._clock.monotonic
-        return await self._disk.run(
-            lambda: directory.update(plans, faults, config.boot.url, monotonic=monotonic, min_age=min_age)
-        )
+        written: list[str] = []
+        tried = set[str]()
+        while True:  # An update names only the first private file of each set.
+            update = await self._disk.run(
+                lambda: directory.update(plans, faults, config.boot.url, monotonic=monotonic, min_age=min_age)
+            )
+            written += update.written
+            opened = [filename for filename in update.private - tried if await self._make_readable(filename)]
+            tried |= update.private
+            if not opened:
+                return replace(update, written=written)
 
 
 async def read_plans(store: RecordStore, url: str) -> list[Plan]:

@@ -79,6 +79,11 @@ def list_directory_sources(name: str, nsswitch: str, group_file: str) -> list[st
     return sources
 
 
+def read_local_users() -> dict[str, int]:
+    """Return the numbers of the users in /etc/passwd, by name."""
+    return {account.name: account.uid for account in _parse_users(_read("/etc/passwd"))}
+
+
 def read_local_groups() -> dict[str, int]:
     """Return the numbers of the groups in /etc/group, by name."""
     return _parse_groups(_read("/etc/group"))

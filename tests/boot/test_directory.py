@@ -6,6 +6,7 @@ import json
 import os
 import resource
 import shutil
+import subprocess
 import threading
 from contextlib import asynccontextmanager, suppress
 
@@ -19,7 +20,9 @@ from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
 from agent.boot.plan import BootCause, BootProblem, is_as_written
+from agent.boot.web_access import admit_command
 from agent.config import Config, FilesConfig, LiveConfig
+from agent.config.lookups import read_local_users
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.fakes.clock import StillClock
@@ -51,6 +54,8 @@ class Site:
         self.root, self.store, self.link = place / "boot", place / "store", place / "boot/compute"
         self.store.mkdir()
         self.records, self.clock, self.faults, self.asked = Records(), StillClock(), {}, asyncio.Event()
+        self.own = set()
+        """The files that the head has written itself."""
 
     @asynccontextmanager
     async def running(self):
@@ -59,9 +64,14 @@ class Site:
                 self.asked.set()
             return self.faults
 
+        async def make_readable(filename):
+            if filename in self.own:
+                (self.store / filename).chmod(0o644)
+            return filename in self.own
+
         live = LiveConfig(Config(files=FilesConfig(root=self.store)))
         self.disk = disk = BootDisk(DISKS, self.root, live, self.clock)
-        self.keeper = BootKeeper(self.disk, self.records, find_faults, lambda: False, live, self.clock)
+        self.keeper = BootKeeper(self.disk, self.records, find_faults, make_readable, lambda: False, live, self.clock)
         task = asyncio.create_task(self.keeper.run(Loops(DISKS)))
         try:
             yield self
@@ -283,6 +293,54 @@ def hide_behind_odd_name(site):
 async def test_what_cannot_be_repaired_is_a_finding_at_once(site, harm, problem):
     harm(site)
     assert await site.problems() == [problem]
+
+
+async def test_the_private_files_of_a_new_set_are_opened_within_one_round(site):
+    site.own = {"kernel.2", "initramfs.2", "unneeded"}
+    for name in site.own:
+        (site.store / name).write_text(name)
+        (site.store / name).chmod(0o640)
+    await site.put(2)
+    await site.put(1, "other")
+
+    outcome = await site.keeper.look()
+
+    assert sorted(outcome.update.written) == ["compute", "other"]
+    assert [state.problem for state in outcome.update.states] == [None, None]
+    assert site.served() == ["kernel.2", "initramfs.2"]
+    assert not (site.store / "unneeded").stat().st_mode & 0o004
+
+
+@pytest.mark.programs("setfacl")
+@pytest.mark.parametrize(
+    ("mode", "acl"),
+    [(0o770, None), (0o700, None), (0o770, "u:77:x"), (0o770, "u:{web}:r"), (0o770, "u:{web}:x,m::rw")],
+    ids=["closed", "owner only", "another user", "no search", "masked"],
+)
+async def test_a_closed_store_is_a_warning_until_the_printed_acl_admits_the_web_server(site, mode, acl):
+    web = find_web_user()
+    site.store.chmod(mode)
+    if acl:
+        subprocess.run(["setfacl", "-m", acl.format(web=web), site.store], check=True)
+    assert await site.problems() == [("warning", "boot-closed")]
+
+    subprocess.run(admit_command([site.store]).words, check=True)
+
+    assert await site.problems() == []
+    assert not site.store.stat().st_mode & 0o007
+
+
+@pytest.mark.programs("setfacl")
+async def test_the_printed_acl_gives_no_masked_group_its_access_back(site):
+    find_web_user()
+    subprocess.run(["setfacl", "-m", "g:77:rwx,m::rx,o::-", site.store], check=True)
+    subprocess.run(admit_command([site.store]).words, check=True)
+    assert site.store.stat().st_mode & 0o777 == 0o750
+
+
+def find_web_user():
+    names = sorted(read_local_users().keys() & {"www-data", "nginx", "apache"})
+    return names[0] if names else pytest.skip("this machine has no user of a web server")
 
 
 async def test_a_set_in_force_gets_the_patience_of_a_new_one_to_be_verified_again(site):

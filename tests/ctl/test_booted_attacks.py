@@ -108,4 +108,4 @@ def test_a_link_of_roots_own_is_followed(fresh: Callable[[], Head]) -> None:
 
     one.run("cw-headctl", "config", "apply")
 
-    assert one.run("stat", "-c", "%U:%G %a", "/data/images/store").stdout.strip() == "root:clusterware-agent 2775"
+    assert one.run("stat", "-c", "%U:%G %a", "/data/images/store").stdout.strip() == "root:clusterware-agent 2770"

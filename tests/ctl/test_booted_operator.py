@@ -106,7 +106,7 @@ def test_a_store_is_made_where_there_is_none(own: Head) -> None:
     output = own.run("cw-headctl", "config", "apply", "--config", "/root/made.ini").stdout
 
     assert output.startswith(f"Made {STORE}, for root and the group clusterware-agent\n")
-    assert own.run("stat", "-c", "%a %U %G", STORE).stdout.split() == ["2775", "root", "clusterware-agent"]
+    assert own.run("stat", "-c", "%a %U %G", STORE).stdout.split() == ["2770", "root", "clusterware-agent"]
     config.unlink()
     own.run("cw-headctl", "config", "apply")
 

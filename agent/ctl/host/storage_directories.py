@@ -6,12 +6,14 @@ import errno
 import os
 import re
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from agent.base.disks.mounts import find_missing_mount
 from agent.base.text.advice import Message, Text, command
 from agent.base.text.formatting import join_some
 from agent.boot.layout import list_directory
+from agent.boot.web_access import admit_web_server
 from agent.config import Config, StateConfig
 from agent.config.auto_file import HEAD_UID
 from agent.config.lookups import Account, LookupTimeout, find_group_id, find_group_name, find_user
@@ -21,17 +23,20 @@ from agent.config.system_files import AGENT_USER, read_store_group_id
 from agent.ctl.display.errors import CliError
 from agent.ctl.host.unit_groups import advise_on_unnamed_group
 
-_STORE_MODE = 0o2775
-"""The group can write, and new files belong to the group."""
+_STORE_MODE = 0o2770
+"""The group can write, and new files belong to the group. Other users cannot enter."""
 _MAX_SYMLINKS = 40
 """The most symbolic links in a path, as in Linux."""
 
 
-def create_directories(config: Config) -> list[str]:
+def create_directories(config: Config, *, enables_boot: bool = False) -> list[str]:
     """Create the directories if they are missing. Return what was done. Raises OSError, CliError.
 
     An existing store is changed only if it is empty, such as a disk that has just been mounted. Nothing is
     changed below the mount point of a file system that is not mounted.
+
+    The web server is admitted to a closed store if that or the boot directory is new, or with `enables_boot`. So an
+    upgrade opens nothing.
     """
     user = find_user(AGENT_USER)
     group = find_group_id(AGENT_USER)
@@ -48,6 +53,7 @@ def create_directories(config: Config) -> list[str]:
         os.chown(root, 0, group)
         root.chmod(_STORE_MODE)
         done.append(f"Gave {root}, which is empty, to root and the group {AGENT_USER}")
+    is_new_store = bool(done)
     state = config.state.directory
     default = StateConfig().directory
     if not os.path.lexists(state) and not find_missing_mount(state):
@@ -57,33 +63,38 @@ def create_directories(config: Config) -> list[str]:
         _create_directory(state, 0o700, user.uid, user.gid)
         done.append(f"Made {state}, for the agent alone")
     if (boot := config.boot_directory) and not (sandbox_problem(boot) or find_missing_mount(boot)):
-        done += _prepare_boot_directory(boot, root, user)
+        prepared = _prepare_boot_directory(boot, user)
+        done += prepared
+        if prepared or is_new_store or enables_boot:
+            done += _admit_to_store(root)
     return done
 
 
-def _prepare_boot_directory(boot: Path, store: Path, user: Account) -> list[str]:
-    """Let the agent write the sets, and let every user follow their links: the web server's user is not known."""
-    done = []
+def _prepare_boot_directory(boot: Path, user: Account) -> list[str]:
+    """Let the agent write the sets, and let every user read them."""
     if not os.path.lexists(boot):
         _create_directory(boot, 0o755, user.uid, user.gid)
-        done.append(f"Made {boot}, for the agent to write and for all to read")
-    elif boot.exists() and _is_unused(boot):
+        return [f"Made {boot}, for the agent to write and for all to read"]
+    if boot.exists() and _is_unused(boot):
         os.chown(boot, user.uid, user.gid)
         boot.chmod(0o755)
-        done.append(f"Gave {boot}, which is empty, to the agent")
-    is_closed = store.is_dir() and not (mode := store.stat().st_mode) & stat.S_IXOTH
-    if is_closed and is_root_controlled(store.parent) and not store.is_symlink() and not _has_acl(store):
-        store.chmod(stat.S_IMODE(mode) | stat.S_IXOTH)
-        done.append(f"Let all users enter {store}, so that the web server can read the files of nodes")
-    return done
+        return [f"Gave {boot}, which is empty, to the agent"]
+    return []
 
 
-def _has_acl(path: Path) -> bool:
-    """With an ACL, the administrator has chosen who may enter."""
-    try:
-        return bool(os.getxattr(path, "system.posix_acl_access"))
-    except OSError:
+def _admit_to_store(store: Path) -> list[str]:
+    """Let the web server follow the links of the sets. If that fails, the finding `boot-closed` says what to run."""
+    with suppress(OSError):
+        if store.is_dir() and _is_placed_by_root(store) and (users := admit_web_server(store)):
+            return [f"Let {join_some(users)} enter {store}, so that the web server can read the files of nodes"]
+    return []
+
+
+def _is_placed_by_root(directory: Path) -> bool:
+    """Return whether only root can make the path lead elsewhere. Others may write in the directory itself."""
+    if not is_root_controlled(directory.parent):
         return False
+    return not directory.is_symlink() or _is_placed_by_root(directory.parent / directory.readlink())
 
 
 def is_new_store_with_files(root: Path) -> bool:

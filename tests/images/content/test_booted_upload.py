@@ -8,12 +8,16 @@ pytestmark = pytest.mark.release
 STORE = "/srv/store"
 
 
-def test_a_file_that_the_agent_cannot_see_is_uploaded_for_every_user_to_read(fresh):
+@pytest.mark.programs("setfacl")
+def test_a_file_that_the_agent_cannot_see_is_uploaded_for_each_admitted_user_to_read(fresh):
     head = fresh(store_size="64M")
     head.start_agent()
     head.write("/root/image", b"image" * 2**22, 0o600)
     content = json.loads(head.run("cw-headctl", "--json", "images", "add", "a", "/root/image").stdout)["content"]
-    read = head.run("runuser", "-u", "nobody", "--", "sha256sum", f"{STORE}/{content['filename']}").stdout
+    checksum = ("runuser", "-u", "nobody", "--", "sha256sum", f"{STORE}/{content['filename']}")
+    assert "Permission denied" in head.run(*checksum, check=False).stderr
+    head.run("setfacl", "-m", "u:nobody:x", STORE)
+    read = head.run(*checksum).stdout
     assert content["chksum"] == f"sha256:{read.split()[0]}"
 
     head.run("truncate", "-s", "60M", "/root/large")

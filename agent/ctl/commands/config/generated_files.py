@@ -47,15 +47,15 @@ class WrittenFiles(NamedTuple):
     """True if the units now run another installation of the agent."""
 
 
-def write_files(config_path: Path, config: Config, auto: AutoValues) -> WrittenFiles:
+def write_files(config_path: Path, config: Config, auto: AutoValues, *, enables_boot: bool = False) -> WrittenFiles:
     """Create the directories, and write the files that differ from the configuration. Raises CliError.
 
-    `config` was loaded from `config_path` and `auto`.
+    `config` was loaded from `config_path` and `auto`. `enables_boot` stands for `setup --boot`.
     """
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     with _audit_changes(config) as done:
         # The directories come before the drop-ins, which name the group of the store.
-        done += storage_directories.create_directories(config)
+        done += storage_directories.create_directories(config, enables_boot=enables_boot)
         group = system_files.store_group_id(config.files.root)
         done += unit_groups.make_admin_group_local()
         done += _store_chosen_values(config_path, config, auto)

@@ -46,7 +46,7 @@ def _set_up(arguments: Arguments, done: list[str]) -> Result[Setup]:
     """Run the steps. Each adds its changes to `done` at once, so that a later failure counts as one after a change."""
     draft = draft_config(arguments)  # All questions come before the first change.
     config = _write_config(draft, done)
-    written = _write_system_files(draft, config, done)
+    written = _write_system_files(draft, config, done, enables_boot=bool(arguments.boot))
     _enable_agent(done)
     is_existing_site = is_new_store_with_files(config.files.root)  # Before the agent makes its trash.
     if not system_files.is_booted():
@@ -73,8 +73,8 @@ def _write_config(draft: ConfigDraft, done: list[str]) -> Config:
     return load_config(draft.path, draft.auto)
 
 
-def _write_system_files(draft: ConfigDraft, config: Config, done: list[str]) -> WrittenFiles:
-    written = write_files(draft.path, config, draft.auto)
+def _write_system_files(draft: ConfigDraft, config: Config, done: list[str], *, enables_boot: bool) -> WrittenFiles:
+    written = write_files(draft.path, config, draft.auto, enables_boot=enables_boot)
     done.extend(f"Set [{section}] {key} = {value}: {reason}" for section, key, value, reason in draft.chosen)
     done.extend(written.done)
     if IS_PIP and (installed := pip_setup.install()):

@@ -28,6 +28,7 @@ pytestmark = pytest.mark.uid0
 
 UNIT = pip_files.UNITS / SERVICE_UNIT
 AGENT_UID = 1234
+WEB_UID = 33
 CONFIG = Path("/head-agent.ini")
 _PROGRAM = f"""
 import itertools, os, subprocess, sys
@@ -62,17 +63,17 @@ def set_up_until_restart():
     display = Display(assume_yes=True)
     install._set_up(Namespace(yes=True, display=display, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
 
-def create():
-    storage_directories.create_directories(load(Path("{CONFIG}"), dict()))
+def create(**options):
+    storage_directories.create_directories(load(Path("{CONFIG}"), dict()), **options)
 
 def remove(**options):
     unset = dict.fromkeys(config_draft.OPTION_KEYS)
     display = Display(assume_yes=options.get("yes", False))
     setup.setup(Namespace(remove=True, display=display, config="{CONFIG}", **unset | options))
 
-def prepare(boot, store):
+def prepare(boot):
     user = Namespace(uid={AGENT_UID}, gid={AGENT_UID})
-    storage_directories._prepare_boot_directory(Path(boot), Path(store), user)
+    storage_directories._prepare_boot_directory(Path(boot), user)
 
 os.chroot(sys.argv[1])
 os.chdir("/")
@@ -105,6 +106,19 @@ def configure(root: Path, store: str = "/store", state: str = "/state", boot: st
     write(root, Path("/etc/group"), f"{AGENT_USER}:x:{AGENT_UID}:\n")
     directories = f"[files]\nroot = {store}\n[state]\ndirectory = {state}\n[boot]\ndirectory = {boot}\n"
     write(root, CONFIG, f"[head]\nuid = {ONE}\n{directories}")
+
+
+def install_web_server(root: Path) -> None:
+    with (root / "etc/passwd").open("a") as file:
+        print(f"www-data:x:{WEB_UID}:{WEB_UID}::/:/bin/false", file=file)
+
+
+def list_admitted(directory: Path) -> list[tuple[int, int]]:
+    """Return the users in its ACL, each with its permissions."""
+    if "system.posix_acl_access" not in os.listxattr(directory):
+        return []
+    entries = struct.iter_unpack("<HHi", os.getxattr(directory, "system.posix_acl_access")[4:])
+    return [(uid, permissions) for tag, permissions, uid in entries if tag == 0x02]
 
 
 def promise_mount(root: Path, point: str) -> Path:
@@ -155,7 +169,7 @@ def test_only_an_empty_directory_that_root_controls_is_given_to_the_agent(tmp_pa
     (tmp_path / "used/file").touch()
     os.chown(tmp_path / "foreign", 77, 77)
     (tmp_path / "open/link").symlink_to("/target")
-    call = "for boot in ('/empty', '/used', '/foreign', '/open/empty', '/open/link'): prepare(boot, '/absent')"
+    call = "for boot in ('/empty', '/used', '/foreign', '/open/empty', '/open/link'): prepare(boot)"
     assert run_in(tmp_path, call) == ""
     assert [name for name in names if (tmp_path / name).stat().st_uid == AGENT_UID] == ["empty"]
 
@@ -163,27 +177,76 @@ def test_only_an_empty_directory_that_root_controls_is_given_to_the_agent(tmp_pa
 @pytest.mark.parametrize(("mode", "owner"), [(0o775, 0), (0o757, 0), (0o755, 77)])
 def test_no_directory_is_made_where_another_user_could_replace_it(tmp_path: Path, mode: int, owner: int) -> None:
     os.chown(make_directory(tmp_path / "srv", mode), owner, 0)
-    assert "other users may write there" in run_in(tmp_path, "prepare('/srv/boot', '/absent')")
+    assert "other users may write there" in run_in(tmp_path, "prepare('/srv/boot')")
     assert not (tmp_path / "srv/boot").exists()
 
 
-def test_only_a_store_that_root_controls_is_opened_to_all_users(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("has_web_server", "admitted"), [(True, [(WEB_UID, 1)]), (False, [])])
+def test_a_new_store_admits_only_its_group_and_the_web_server(
+    tmp_path: Path, admitted: list[tuple[int, int]], *, has_web_server: bool
+) -> None:
+    configure(tmp_path)
+    if has_web_server:
+        install_web_server(tmp_path)
+    os.chown(make_directory(tmp_path / "nodes"), AGENT_UID, AGENT_UID)
+    assert run_in(tmp_path, "create()") == ""
+    assert (tmp_path / "store").stat().st_mode & 0o7777 == 0o2770
+    assert list_admitted(tmp_path / "store") == admitted
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    ("mode", "call", "admitted"),
+    [
+        (0o2770, "create()", []),
+        (0o2770, "create(enables_boot=True)", [(WEB_UID, 1)]),
+        (0o2770, "os.rmdir('/nodes'); create()", [(WEB_UID, 1)]),
+        (0o2775, "create(enables_boot=True)", []),
+    ],
+    ids=["upgrade", "setup --boot", "new boot directory", "open store"],
+)
+def test_an_existing_store_keeps_its_mode_and_no_upgrade_admits_anybody(
+    tmp_path: Path, mode: int, call: str, admitted: list[tuple[int, int]]
+) -> None:
+    configure(tmp_path)
+    install_web_server(tmp_path)
+    os.chown(make_directory(tmp_path / "nodes"), AGENT_UID, AGENT_UID)
+    tmp_path.chmod(0o755)
+    store = make_directory(tmp_path / "store", mode)
+    os.chown(store, 0, AGENT_UID)
+    assert run_in(tmp_path, call) == ""
+    assert store.stat().st_mode & 0o7777 == mode
+    assert list_admitted(store) == admitted
+
+
+def test_the_web_server_is_admitted_only_to_a_store_that_root_controls(tmp_path: Path) -> None:
+    configure(tmp_path)
+    install_web_server(tmp_path)
     make_directory(tmp_path / "open", 0o777)
-    names = ("store", "open/store", "target")
+    names = ("store", "open/store", "target", "victim")
     for name in names:
         make_directory(tmp_path / name)
     (tmp_path / "link").symlink_to("/target")
-    assert run_in(tmp_path, "for store in ('/store', '/open/store', '/link'): prepare('/boot', store)") == ""
-    assert [name for name in names if (tmp_path / name).stat().st_mode & 0o001] == ["store"]
+    (tmp_path / "open/link").symlink_to("/victim")
+    (tmp_path / "detour").symlink_to("open/link")
+    stores = ("/store", "/open/store", "/link", "/open/link", "/detour")
+    assert run_in(tmp_path, f"for store in {stores}: storage_directories._admit_to_store(Path(store))") == ""
+    assert [name for name in names if list_admitted(tmp_path / name)] == ["store", "target"]
+    assert [name for name in names if (tmp_path / name).stat().st_mode & 0o007] == []
 
 
-def test_a_store_with_an_acl_is_not_opened_to_all_users(tmp_path: Path) -> None:
+def test_a_store_with_an_acl_is_left_alone(tmp_path: Path) -> None:
+    configure(tmp_path)
+    install_web_server(tmp_path)
+    tmp_path.chmod(0o755)
     store = make_directory(tmp_path / "store")
     # user::rwx, user:77:--x, group::---, mask::--x, other::---, as in linux/posix_acl_xattr.h.
     entries = ((0x01, 7, -1), (0x02, 1, 77), (0x04, 0, -1), (0x10, 1, -1), (0x20, 0, -1))
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
     os.setxattr(store, "system.posix_acl_access", acl)
-    assert run_in(tmp_path, "prepare('/boot', '/store')") == ""
+    (store / "image").touch()
+    assert run_in(tmp_path, "create(enables_boot=True)") == ""
+    assert list_admitted(store) == [(77, 1)]
     assert not store.stat().st_mode & 0o001
 
 
