@@ -119,7 +119,7 @@ class Month:
             she.types(words)
         assert "all well" in she.types("cw-headctl setup")
         she.installed = [one]
-        for words in ("examples=", "nginx-boot.conf", "services reload"):
+        for words in ("examples=", "nginx-nodes.conf", "nginx-boot.conf", "services reload"):
             she.types(words)
         she.skips("mmdebstrap --variant", because="`node` has a tiny system")
         for words in ("mksquashfs node", "images add", "bootconfigs add"):
@@ -136,6 +136,7 @@ class Month:
         for head in (self.two, self.three):
             assert "cw-headctl setup" in she.types(f"install ./{NAME}_", head)
             she.types("cw-headctl setup --store", head)
+        she.types("setfacl", self.three)
         she.installed = list(self.all)
         for head in self.all:
             head.uid = uid(head)
@@ -268,10 +269,11 @@ class Month:
             because=NOT_RHEL,
         )
         for head in self.all:
-            for words in ("setup --boot", "apt-get install", "examples=", "nginx-boot.conf", "reload nginx"):
+            for words in ("apt-get install", "setup --boot", "examples=", "nginx-nodes.conf", "nginx-boot.conf"):
                 she.types(words, head)
+            she.types("reload nginx", head)
             add_port(self.run.host(head.name))
-            she.types("cp $examples", head)
+            she.types("cp $examples/dnsmasq", head)
             she.types("restart dnsmasq", head)
         she.types("images add compute ")
         assert "3 heads now serve" in she.types("bootconfigs add")

@@ -98,6 +98,7 @@ def test_setup_starts_the_agent_with_a_linked_store(head: Machine) -> None:
 def test_the_agent_controls_a_confined_service(head: Machine) -> None:
     include = "include /usr/share/clusterware-head-agent/examples/nginx-boot.conf;"
     head.run(f"sed -i '/server_name _;/a {include}' /etc/nginx/sites-available/default")
+    head.run("cp /usr/share/clusterware-head-agent/examples/nginx-nodes.conf /etc/nginx/clusterware-nodes.conf")
 
     head.run("cw-headctl services restart nginx")
     assert ":httpd_t:" in read_process_file(head, "nginx", "attr/current")

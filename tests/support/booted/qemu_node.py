@@ -73,6 +73,7 @@ def serve_nodes(head: Head, network: Host) -> None:
     add_port(network)
     head.write("/usr/local/sbin/nginx", (CHECKOUT / "build/nginx").read_bytes(), 0o755)
     head.write("/etc/test-nginx.conf", _NGINX)
+    head.run("cp", f"{EXAMPLES}/nginx-nodes.conf", "/etc/clusterware-nodes.conf")
     (ipxe,) = (CHECKOUT / "build/repository").glob("ipxe_*.deb")
     head.write("/root/ipxe.deb", ipxe.read_bytes())
     head.run("dpkg-deb", "--extract", "/root/ipxe.deb", "/")
