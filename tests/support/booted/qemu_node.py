@@ -30,7 +30,7 @@ echo "NODE cmdline $(cat /proc/cmdline)"
 echo "NODE image $(wget -qO- "$image" | sha256sum | cut -c 1-64)"
 poweroff -f
 """
-_NGINX = f"""events {{}} http {{ server {{
+_NGINX = f"""user www-data; events {{}} http {{ server {{
     include {EXAMPLES}/nginx-boot.conf;
     set $state up;
     if (-f /run/outage) {{ set $state down$uri; }}
