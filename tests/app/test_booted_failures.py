@@ -10,6 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.files.disk.killing import kill_at_first_removal
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.machine.file_trees import fill
@@ -47,7 +48,7 @@ def _pid(head: Head) -> str:
 
 def test_a_removal_that_is_killed_loses_nothing_and_the_next_one_ends_it(fresh: Callable[[], Head]) -> None:
     one = fresh()
-    one.start_agent()
+    one.start_agent(OWN_STORE)
     _write_store(one, FILES)
     one.run("sh", "-ec", f"cd {one.store}; mkdir -m 2775 late; mv 02*.img late")
     names = _in_store(one)
@@ -70,7 +71,7 @@ def test_a_removal_that_is_killed_loses_nothing_and_the_next_one_ends_it(fresh: 
 
 def test_a_full_store_can_be_cleared(fresh: Callable[..., Head]) -> None:
     one = fresh(store_size="4M")
-    one.start_agent()
+    one.start_agent(OWN_STORE)
     _write_store(one, 4, 4096)
     _refer(one, "00000.img")
     one.run("sh", "-c", f"cat /dev/zero > {one.store}/filler; chmod g+r {one.store}/filler", check=False)
@@ -174,7 +175,7 @@ def test_a_full_xfs_with_the_database_can_be_cleared_after_a_restart(heads: Head
         one.configure()
         one.run("mkdir", f"{one.store}/.state")
         one.run("mount", "--bind", f"{one.store}/.state", "/var/lib/clusterware-head-agent")
-        one.start_agent()
+        one.start_agent(OWN_STORE)
         _write_store(one, 2, 8 * 2**20)
         _refer(one, "00000.img")
         wait_for(lambda: one.api("GET", "/head/files/unused").data, "the files to be old enough")

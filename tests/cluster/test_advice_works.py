@@ -125,7 +125,10 @@ async def test_the_advice_for_a_head_with_objects_keeps_them_and_those_of_the_cl
             assert done.returncode == 0, done
         await first.wait_for_voters(first, joining)
         joining.set("files", min_age=0.01)  # A timer cleans up before the load.
-        await eventually(lambda: joining.ctl("files", "rm", "--force", "--yes"), lambda _: not own_file.exists())
+        await eventually(
+            lambda: joining.ctl("files", "rm", "--force", "--yes"), lambda done: "Files of the site" in done.stderr
+        )
+        assert own_file.exists()
         assert "1 to add, 0 to change, 0 the same, 1 only here and kept" in (await joining.ctl(*preview)).stdout
         assert (await joining.ctl(*load, "--yes")).returncode == 0
 

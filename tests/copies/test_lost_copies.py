@@ -130,6 +130,8 @@ def test_a_file_behind_a_link_is_neither_missing_nor_a_failure(
     (tmp_path / "isos/rocky.iso").unlink()
     assert as_token() == before
     assert [one.ctl("files", word).returncode for word in ("verify", "missing")] == [3, 3]
+    for words in ("bootconfigs add node --image linked", "bootconfigs rm node --yes"):  # Now a prune may take it.
+        assert one.ctl(*words.split()).returncode == 0
     prune = json.loads(one.ctl("images", "prune", "--older-than", "0s", "--yes", "--json").stdout)["prune"]
     assert json.loads(one.ctl("images", "restore", prune, "--json").stdout)["missing"] == []
 

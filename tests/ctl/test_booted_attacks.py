@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
@@ -47,7 +48,7 @@ for number in itertools.count():
 def mallory(fresh: Callable[[], Head]) -> Iterator[Head]:
     """A head with a running agent, and somebody at work in its store."""
     one = fresh()
-    one.start_agent()
+    one.start_agent(OWN_STORE)
     one.write("/usr/local/lib/exchange.py", EXCHANGE)
     at_work = subprocess.Popen(one.argv(*MALLORY, "python3", "-I", "/usr/local/lib/exchange.py"))
     try:

@@ -9,6 +9,7 @@ from uuid import uuid4
 
 from tests.demo import images, services
 from tests.demo.demo_site import DemoHead, Site
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET
 
@@ -26,7 +27,7 @@ class BootedHead(DemoHead):
         self._heads = heads
         self._head = head
         furnish(head)
-        head.start_agent()
+        head.start_agent(OWN_STORE)
         self.write_entrance(head.argv())
 
     def path(self, path: str) -> Path:

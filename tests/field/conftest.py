@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.booted.unit_files import UnitFiles, unit_files
 from tests.support.heads import Head, Heads
 
@@ -14,7 +15,7 @@ from tests.support.heads import Head, Heads
 def store(heads: Heads) -> Iterator[Head]:
     """A head whose file store is an ext4 disk of its own, as `mkfs` leaves it, with the agent running."""
     head = heads.boot("store", store_disk="ext4")
-    head.start_agent()
+    head.start_agent(OWN_STORE)
     yield head
     heads.shut_down(head)
 

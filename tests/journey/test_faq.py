@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from tests.journey.page import Page
 from tests.journey.reader import SECONDS
 from tests.journey.shell import WORK, type_command
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import CONFIG, wait_for
@@ -74,7 +75,7 @@ def test_the_settings_keep_every_file_and_choose_the_address_and_the_log_level(f
     head.run("cw-headctl", "setup", "--store", head.store, "--yes")  # A tmpfs. On the overlay, min_age is a day.
     page = Page("faq.md")
     keep = page.file("keep = *")
-    others = f"root = {head.store}\nmin_age = 1s\n" + page.file("level = debug").replace("10.1.0.10", head.address)
+    others = OWN_STORE.removeprefix("[files]\n") + page.file("level = debug").replace("10.1.0.10", head.address)
     head.run("sh", "-ec", f"cd {head.store}; mkdir d; echo x | tee a.iso > d/b.iso; chown -R clusterware-agent: *")
     files = [head.path(f"{head.store}/{name}") for name in ("a.iso", "d/b.iso")]
     head.write(CONFIG, f"{keep}\n{others}")

@@ -7,6 +7,7 @@ Run it with `-s` to read her terminal.
 from __future__ import annotations
 
 import json
+import os
 import re
 
 import pytest
@@ -19,6 +20,7 @@ from tests.journey.shell import OPERATOR, WORK
 from tests.journey.week import CRON_JOB, STORE, Week
 from tests.support.booted import packages
 from tests.support.booted.installing import NAME, answering
+from tests.support.booted.own_files import retire
 from tests.support.booted.qemu_node import add_port, boot_node
 from tests.support.documents import ROOT
 from tests.support.heads import Head, Heads
@@ -377,26 +379,33 @@ class Month:
         she.runs("cw-headctl images set compute-2 --no-frozen", one)
         for head in self.all:
             head.write(f"{STORE}/rescue.iso", b"\0rescue")
-            wait_for(lambda head=head: "rescue.iso" in unused(head), "the file to be unused", SECONDS, 1)
-        assert "rescue.iso" in she.types("cw-headctl files unused")
+        retired = self.retire_upload()
+        assert all(name in she.types("cw-headctl files unused") for name in (retired, "rescue.iso"))
         she.types("--all-heads files rm")
-        she.types("files restore", own={"NAME": "rescue.iso"})
-        assert [head.path(f"{STORE}/rescue.iso").exists() for head in self.all] == [True, False, False]
+        she.types("files restore", own={"NAME": retired})
+        assert [head.path(f"{STORE}/{retired}").exists() for head in self.all] == [True, False, False]
         for head in self.all:
             she.types("files empty-trash", head)
         kernel = next(one.path(STORE).glob("compute.kernel.*")).name
         assert "compute" in she.types("files references", own={"FILE": kernel})
-        for name in ("memtest.bin", "Rocky 9.iso", "former.iso"):
-            one.write(f"{STORE}/{name}", b"\0content")
-        she.edits(one, page.file("keep ="))
-        she.types("cw-headctl setup")
         for kind in ("Service", "Timer"):
             one.write(f"/etc/systemd/system/clusterware-cleanup.{kind.lower()}", page.file(f"[{kind}]"))
         she.types("systemctl enable")
-        wait_for(lambda: unused(one) == {"former.iso"}, "the file to be unused", SECONDS, 1)
+        retired = self.retire_upload()
         she.runs("systemctl start clusterware-cleanup.service", one)  # It is Sunday.
-        assert "former.iso" in she.runs("cw-headctl files trash", one)
+        assert retired in she.runs("cw-headctl files trash", one)
+        assert all(head.path(f"{STORE}/rescue.iso").exists() for head in self.all)
         she.types("cw-headctl status")
+
+    def retire_upload(self) -> str:
+        """Upload an image and delete it. Returns the name of its file, once that is unused on all heads."""
+        self.one.write(f"{WORK}/retired.img", b"\0retired" + os.urandom(8))
+        self.she.runs("cw-headctl images add retired ./retired.img --wait", self.one)
+        filename = self.one.api("GET", "/image/retired").data.popitem()[1]["content"]["filename"]
+        self.she.runs("cw-headctl images rm retired", self.one)
+        for head in self.all:
+            wait_for(lambda head=head: filename in unused(head), "the file to be unused", SECONDS, 1)
+        return filename
 
     def call_the_api(self, page: Page) -> None:
         she = self.she
@@ -431,7 +440,8 @@ class Month:
         data('"status": "restart"')
         assert two.show("chronyd", "MainPID") not in (before, "0")
         two.write(f"{STORE}/stray.iso", b"\0stray")
-        wait_for(lambda: unused(two), "the file to be unused", SECONDS, 1)
+        retire(two, "stray.iso")
+        wait_for(lambda: "stray.iso" in unused(two), "the file to be unused", SECONDS, 1)
         for words in ("$api https://head2:52390/head/files", "DELETE https://head2:52390/head/files"):
             assert [file["filename"] for file in data(words)] == ["stray.iso"]
         assert not two.path(f"{STORE}/stray.iso").exists()

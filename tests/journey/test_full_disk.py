@@ -71,7 +71,7 @@ def test_the_screens_lead_to_free_space(fresh):
     head.run("mkdir", "-p", WORK)
     head.start_agent()
     needed = fill(head)
-    wait_for_unused(head, 250)
+    wait_for(lambda: head.api("GET", "/head/files/unused").body["meta"]["unmanaged"]["files"] == 250, "files.min_age")
     typed = []
 
     def run(line):

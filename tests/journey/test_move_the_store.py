@@ -9,6 +9,7 @@ import pytest
 
 from tests.journey.reader import Reader
 from tests.journey.shell import WORK
+from tests.support.booted.own_files import retire
 from tests.support.booted.spare_disks import spare_disks
 from tests.support.heads import Head
 from tests.support.heads.head import wait_for
@@ -26,6 +27,7 @@ def fill(head: Head) -> None:
     head.write("/root/kernel", b"\0kernel")
     head.run("cw-headctl", "bootconfigs", "add", "compute", "--kernel", "/root/kernel")
     head.write("/data/store/old.iso", b"\0old")
+    retire(head, "old.iso")
     wait_for(lambda: head.api("GET", "/head/files/unused").data, "files.min_age to pass")
     head.run("cw-headctl", "files", "rm", "--yes", "--force", "old.iso")
 

@@ -6,6 +6,7 @@ import pytest
 
 from tests.journey.shell import OPERATOR, WORK, type_command
 from tests.support.booted import installing, packages
+from tests.support.booted.own_files import retire
 from tests.support.heads import Heads
 from tests.support.heads.head import CONFIG, wait_for
 
@@ -54,6 +55,7 @@ def test_the_printed_lines_work_and_give_sudo_no_secret():
             type_line(head, find_line(screen, "chgrp"))
             type_line(head, "sudo cw-headctl setup")
         type_line(one, f"sudo cw-headctl images add compute {STORE}/compute.squashfs")
+        retire(one, "gpu.squashfs", "old.squashfs")
 
         wait_for(lambda: len(one.api("GET", "/head/files/unused").data) == 2, "files.min_age to pass")
         refusal = type_line(one, "sudo cw-headctl files rm --yes", status=1)

@@ -17,6 +17,7 @@ import pytest
 from agent import __version__
 from tests.support.booted import rhel
 from tests.support.booted.installing import NAME, TIMEOUT, active, answering, dpkg, enabled, platform, put
+from tests.support.booted.own_files import retire
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import PORT, STATE, Cluster
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, SOCKET, UNIT, Done, wait_for
@@ -194,6 +195,7 @@ def check_the_ten_endpoints(cluster: Cluster, caller: Head, head: Head) -> None:
     head.write("/root/image", "content")  # The agent removes nothing from a store in which no file is needed.
     head.run("cw-headctl", "images", "add", "needed", "/root/image")
     stray = head.write("/srv/store/stray.iso", b"\0stray")
+    retire(head, stray.name)
     unused = wait_for(lambda: call("GET", "/head/files/unused"), "the file to be unused", 60, 0.5)
     assert [file["filename"] for file in unused] == ["stray.iso"]
     call("DELETE", "/head/files/unused", *certificate)

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.booted.unit_files import UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import PORT, STATE
@@ -92,7 +93,7 @@ def main() -> int:
     with Heads(installed=False, checks_answers=False) as run:
         head = run.boot()
         dpkg(head, packages.current())
-        head.start_agent()
+        head.start_agent(OWN_STORE)
         workload = Workload(head)
         print(f"Growth in the warm-up: {workload.measure_growth(workload.fail_service, failures)}", flush=True)
         growth = workload.measure_growth(workload.fail_service, failures)

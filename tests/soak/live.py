@@ -23,6 +23,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from tests.soak.faults import Fault, choose
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.watching import Watched, watching
@@ -60,7 +61,7 @@ def main() -> int:
 
 def _try(rng: random.Random, until: float, counts: collections.Counter[str]) -> bool:
     with Heads() as heads:
-        cluster = Cluster(heads)
+        cluster = Cluster(heads, config=OWN_STORE)
         cluster.start(heads.boot_all("head1", "head2", "head3"))
         cluster.settled()
         for head in cluster.heads:

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from tests.demo.images import OBJECTS, UNUSED, make
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Host
 from tests.support.heads.head import wait_for
 from tests.support.keys import pki
@@ -161,7 +162,7 @@ def test_head_and_options_and_wrong_methods(stranger: Caller) -> None:
 @pytest.mark.fetched("kernel/vmlinuz")
 def test_files_live_while_they_are_referred_to(fresh: Callable[[], Head]) -> None:
     one = fresh()
-    one.start_agent()
+    one.start_agent(OWN_STORE)
     make(one.path(one.store))
     for path, body in OBJECTS:
         answer = one.api("POST", path, body)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from tests.bench.cluster.cases import Row, spread
 from tests.bench.sizes import IS_TINY
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import PORT, STATE, Cluster
 from tests.support.heads.head import wait_for
@@ -72,7 +73,7 @@ def endpoints(heads: Heads) -> Iterator[Row]:
         for head in machines:
             head.write(f"/etc/systemd/system/{SERVICE}.service", _UNIT)
             head.systemctl("enable", "--now", SERVICE)
-            head.start_agent()
+            head.start_agent(OWN_STORE)
             head.write(f"{head.store}/live.img", b"\0live")
         cluster = Cluster(heads, machines[:1])
         assert machines[0].api("POST", "/images", {"name": "live", "content": {"filename": "live.img"}}).status == 201

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads.cluster import ETCD_PORT, STATE, Cluster, ask_etcd, wait_for_etcd
 from tests.support.heads.head import wait_for
 
@@ -21,7 +22,7 @@ def cluster(heads, request):
     booted = heads.boot_all(*(f"role{request.param}{number}" for number in range(request.param)), state_size="1G")
     for head in booted:
         head.write(f"/etc/systemd/system/{SERVICE}.service", "[Service]\nExecStart=sleep infinity\n")
-    cluster = Cluster(heads)
+    cluster = Cluster(heads, config=OWN_STORE)
     cluster.start(booted)
     yield cluster
     heads.shut_down_all(booted)

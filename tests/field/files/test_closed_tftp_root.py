@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.support.booted.own_files import retire
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release
@@ -26,6 +27,7 @@ def test_the_advice_opens_all_menus_and_lasts(fresh):
     for image in (*MENUS.values(), "compute.img", "old.img"):
         head.write(f"{head.store}/{image}", b"\0" + image.encode())
     head.run("cw-headctl", "images", "add", "compute", f"{head.store}/compute.img")
+    retire(head, *MENUS.values(), "old.img")
     wait_for(lambda: "old.img" in str(head.api("GET", "/head/files/unused").data), "files.min_age to pass")
 
     (advice,) = list_advice(head)

@@ -10,6 +10,7 @@ from string import ascii_lowercase
 import pytest
 
 from tests.field.files.booted_store import UNUSED, create, kept, place, unused, write
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.watching import watching
@@ -33,7 +34,7 @@ JUNK = {"attic/el7.iso", "attic/el7.tar.gz", "live/retired.squashfs"}
 def site(heads):
     exporter = heads.boot("rootfs1", store_size="1G", state_size="2G", shared=[DEBIAN])
     machines = [exporter, *heads.boot_all("rootfs2", "rootfs3")]
-    cluster = Cluster(heads)
+    cluster = Cluster(heads, config=OWN_STORE)
     cluster.start(machines)
     yield cluster
     heads.shut_down_all(machines)

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from tests.support.booted.own_files import retire
 from tests.support.heads import Heads
 from tests.support.heads.head import CONFIG, wait_for
 
@@ -47,12 +48,14 @@ def test_the_timer_fails_until_the_advice_of_status_is_followed(heads: Heads) ->
     for name in ("live.img", "compute.img"):
         head.write(f"{head.store}/{name}", b"\0image")
     head.run("cw-headctl", "images", "add", "compute", f"{head.store}/compute.img")
+    retire(head, "live.img")
 
     def list_findings():
         return [one for one in head.api("GET", "/head/doctor").data["findings"] if one["check"] == "scan_also"]
 
     for number, (fault, path) in enumerate(FAULTS.items()):
         old = head.write(f"{head.store}/old{number}.img", b"\0old")
+        retire(head, old.name)
         wait_for(lambda: head.api("GET", "/head/files/unused").data, "files.min_age to pass")
         head.run("sh", "-ec", f"umask 022; {fault}", head.store)
         refused = head.run(*NIGHTLY, check=False)

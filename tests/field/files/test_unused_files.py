@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.field.files.booted_store import UNUSED, becomes_unused, create, kept, place, unused, write
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
 
@@ -65,12 +66,12 @@ def test_an_image_that_was_just_replaced_is_kept_for_min_age(store: Head) -> Non
     write(store, "switch/old.squashfs", "switch/new.squashfs")
     becomes_unused(store, "switch/old.squashfs", "switch/new.squashfs")
     uid = create(store, "/images", {"name": "switch", "content": {"filename": "switch/old.squashfs"}})
-    store.write("/etc/clusterware-head-agent/head-agent.ini", f"[files]\nroot = {store.store}\nmin_age = 1h\n")
+    store.write("/etc/clusterware-head-agent/head-agent.ini", OWN_STORE.replace("= 1s", "= 1h"))
     store.reload_agent()
     store.api("PATCH", f"/image/{uid}", {"content": {"filename": "switch/new.squashfs"}})
     assert "image switch" in kept(store)["switch/old.squashfs"]
     assert "image switch" in remove(store, "switch/old.squashfs")["switch/old.squashfs"]
-    store.write("/etc/clusterware-head-agent/head-agent.ini", f"[files]\nroot = {store.store}\nmin_age = 1s\n")
+    store.write("/etc/clusterware-head-agent/head-agent.ini", OWN_STORE)
     store.reload_agent()
     becomes_unused(store, "switch/old.squashfs")
 
@@ -145,7 +146,7 @@ def test_files_to_keep_are_never_removed(store: Head) -> None:
         store, "rescue-7.iso", "keep/compute-2026-1.squashfs", "keep/rescue/vmlinuz", "keep/9.4.iso", "keep/other.iso"
     )
     store.run("ln", "-s", "9.4.iso", place(store, "keep/rescue.iso"))
-    config = f"[files]\nroot = {store.store}\nmin_age = 1s\nkeep = rescue*, compute-2026*\n"
+    config = f"{OWN_STORE}keep = rescue*, compute-2026*\n"
     store.write("/etc/clusterware-head-agent/head-agent.ini", config)
     store.reload_agent()
     becomes_unused(store, "keep/other.iso")
@@ -214,7 +215,7 @@ def linked(heads: Heads) -> Iterator[Head]:
     """A head without objects, whose store is a symbolic link."""
     head = heads.boot("linked")
     head.run("sh", "-c", f"mkdir -p /srv/images && ln -s {head.store} /srv/images/linked")
-    head.start_agent("[files]\nroot = /srv/images/linked\nmin_age = 1s\n")
+    head.start_agent(OWN_STORE.replace(head.store, "/srv/images/linked"))
     yield head
     heads.shut_down(head)
 

@@ -1,7 +1,5 @@
 """Values of a site that go into the agent's drop-ins, and that systemd must be able to use."""
 
-import json
-
 import pytest
 
 from tests.support.heads.head import CONFIG, UNIT, wait_for
@@ -21,7 +19,8 @@ def head(heads):
 
 def assert_removes_a_file(head, store):
     head.run("sh", "-c", 'echo old > "$0/old.iso"', store)
-    wait_for(lambda: json.loads(head.run("cw-headctl", "files", "unused", "--json").stdout)["unused"], "an unused file")
+    plan = ("cw-headctl", "files", "rm", "--dry-run", "--force", "old.iso")
+    wait_for(lambda: head.run(*plan, check=False).returncode == 0, "an unused file")
     head.run("cw-headctl", "files", "rm", "--yes", "--force", "old.iso")
     assert not head.path(f"{store}/old.iso").exists()
 
