@@ -74,7 +74,7 @@ async def test_scans_and_failed_scans_are_counted() -> None:
     references.away = "a head is down"
     with pytest.raises(Unavailable):
         await setup.service.find_unused()
-    assert (past.succeeded, past.failed, past.unused) == (1, 1, 1)
+    assert (past.succeeded, past.failed, past.unused.files) == (1, 1, 1)
 
 
 async def test_removed_restored_and_purged_files_are_counted() -> None:
