@@ -25,7 +25,6 @@ from tests.releases import incidents
 from tests.releases.recorded import RELEASES
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg, use_fips_host_key
-from tests.support.booted.own_files import retire
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, stop_with_etcd
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, wait_for
@@ -174,8 +173,8 @@ def _fill(head):
     boot = {"name": "boot", "image": "image", "kernel": {"filename": "a.vmlinuz"}, "cmdline": "ks=http://head/a.ks"}
     _create(head, "bootconfigs", boot)
     _create(head, "repos", {"name": "repo", "iso": {"filename": "a.iso"}})
-    retire(head, "trashed.iso")
-    wait_for(lambda: "trashed.iso" in str(head.api("GET", "/head/files/unused").data), "the unused file")
+    plan = ("cw-headctl", "files", "rm", "trashed.iso", "--dry-run")
+    wait_for(lambda: head.run(*plan, check=False).returncode == 0, "the unused file")
     head.run("cw-headctl", "files", "rm", "trashed.iso", "--yes")
     head.run("cw-headctl", "database", "backup")
     _create(head, "images", {"name": "after-backup"})

@@ -202,9 +202,8 @@ def test_a_linked_medium_keeps_what_its_menu_names_and_no_namesake(head: Machine
         ln -s /srv/images/{kind} /srv/tftp/ && cp /bin/true {kind}-live.img
         install -d -m 2775 -g clusterware-agent {kind}-old && cp /bin/true {kind}-old/initrd.img
         for file in {kind}.iso {kind}-live.img {kind}-old/initrd.img; do
-            cw-headctl images add retired /srv/images/$file && cw-headctl images rm retired --yes
-        done
-        sleep 2""")
+            cw-headctl images add retired /srv/images/$file --wait && sleep 2 && cw-headctl images rm retired --yes
+        done && sleep 2""")
     wait_for(lambda: head.run("find /srv/images/ -xdev -type f -newerct '2 seconds ago'") == "", "min_age", 300)
 
     head.run("cw-headctl files rm --yes --force")
