@@ -149,7 +149,7 @@ class BootDirectory:
         paths = {path for targets in listing.sets.values() for path in targets.values()}
         self._stamps = {path: stamp for path, stamp in self._stamps.items() if path in paths}
         wrong_labels = self._find_wrong_labels(listing, Path(store))
-        closed = self._find_closed(self._stamps)
+        closed = self._find_closed(store, self._stamps)
         unlinked_since = [since for set_id, since in self._unlinked_since.items() if set_id in listing.sets]
         next_removal = math.inf if min_age is None else min(unlinked_since, default=math.inf) + min_age
         problems = [state.problem for state in states if state.problem]
@@ -274,8 +274,8 @@ class BootDirectory:
                 found[name] = labels
         return found
 
-    def _find_closed(self, paths: Iterable[str]) -> list[Path]:
-        places = {self.root.resolve(), *map(Path, {os.path.dirname(path) for path in paths})}
+    def _find_closed(self, store: str, paths: Iterable[str]) -> list[Path]:
+        places = {self.root.resolve(), Path(store), *map(Path, {os.path.dirname(path) for path in paths})}
         directories = sorted({one for place in places for one in (place, *place.parents)})
         return [one for one in directories if one.exists() and not may_web_server_enter(one)]
 

@@ -295,6 +295,12 @@ async def test_what_cannot_be_repaired_is_a_finding_at_once(site, harm, problem)
     assert await site.problems() == [problem]
 
 
+async def test_a_closed_store_is_a_warning_before_the_first_set(tmp_path):
+    async with Site(tmp_path).running() as site:
+        site.store.chmod(0o770)
+        assert await site.problems() == [("warning", "boot-closed")]
+
+
 async def test_the_private_files_of_a_new_set_are_opened_within_one_round(site):
     site.own = {"kernel.2", "initramfs.2", "unneeded"}
     for name in site.own:

@@ -74,6 +74,16 @@ def test_an_operator_operates_and_what_is_root_s_is_denied(own: Head) -> None:
     assert denied.stderr.count("\n") == 1
 
 
+def test_an_operator_is_told_how_to_register_a_file_of_a_closed_store(own: Head) -> None:
+    own.write(f"{own.store}/site.img", b"\0image")
+    add = ("setpriv", "--reuid=nobody", "--regid=clusterware-admin", "--clear-groups", "cw-headctl", "images", "add")
+    for path in ("site.img", f"{own.store}/site.img"):
+        assert "use sudo" in own.run(*add, "site", path, check=False).stderr
+    own.run("setfacl", "-m", "g:clusterware-admin:x", own.store)
+    assert "Registered" in own.run(*add, "site", "site.img").stdout
+    own.api("DELETE", "/image/site")
+
+
 def test_only_root_may_apply(own: Head) -> None:
     argv = ["setpriv", "--reuid=nobody", "--clear-groups", "cw-headctl", "config", "apply"]
 

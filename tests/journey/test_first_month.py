@@ -368,6 +368,7 @@ class Month:
         one = self.one
         she.types("files usage")
         she.skips("--recursive", "--overrule", because="test_full_disk.py has the store of the example")
+        she.skips("--recursive builds", because="tests/files/unused/test_ownership.py has the builds")
         she.skips("--dry-run", "--force", "systemctl start", because="test_small_store.py has a refused run")
         assert "Pruned" not in she.types("images prune")
         pruned = she.types("images prune", own={"30d": "1s"})

@@ -50,8 +50,10 @@ def create_directories(config: Config, *, enables_boot: bool = False) -> list[st
         done.append(f"Made {root}, for root and the group {AGENT_USER}")
     elif is_mounted and _find_store_problems(config) and _is_unused(root):
         root = root.resolve()
+        is_served = any(root.is_relative_to(os.path.realpath(place)) for place in config.files.scan_also)
+        others = root.stat().st_mode & (stat.S_IROTH | stat.S_IXOTH) if is_served else 0  # For the TFTP server.
         os.chown(root, 0, group)
-        root.chmod(_STORE_MODE)
+        root.chmod(_STORE_MODE | others)
         done.append(f"Gave {root}, which is empty, to root and the group {AGENT_USER}")
     is_new_store = bool(done)
     state = config.state.directory

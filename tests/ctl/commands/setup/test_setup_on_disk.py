@@ -276,6 +276,18 @@ def test_only_an_empty_store_is_given_to_the_agents_group(tmp_path: Path, conten
     assert store.stat().st_gid == group
 
 
+@pytest.mark.parametrize(
+    ("store", "before", "after"),
+    [("/store", 0o755, 0o2770), ("/tftpboot", 0o755, 0o2775), ("/tftpboot", 0o700, 0o2770)],
+)
+def test_an_empty_store_is_closed_unless_a_tftp_server_reads_it(tmp_path, store, before, after):
+    configure(tmp_path, store)
+    tmp_path.chmod(0o755)
+    directory = make_directory(tmp_path / store[1:], before)
+    assert run_in(tmp_path, "create()") == ""
+    assert directory.stat().st_mode & 0o7777 == after
+
+
 @pytest.mark.parametrize(("uid", "is_refused"), [(ONE, True), (TWO, False)])
 def test_a_head_gets_no_empty_state_directory_in_place_of_its_own(
     tmp_path: Path, uid: str, *, is_refused: bool
