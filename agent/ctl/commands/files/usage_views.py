@@ -125,7 +125,8 @@ def _advise_removal(usage: DirectoryUsage) -> Line:
     if entry.freed is not None and entry.freed < entry.unused:
         freed = format_bytes(entry.freed)
         return Message("To move unused files to the trash, which frees {} as others share the rest: {}", freed, removal)
-    return Message("To move {} of unused files to the trash: {}", format_bytes(entry.unused), removal)
+    size = format_bytes(entry.unused)
+    return Message("To move {} of unused files to the trash, if you know that no node needs them: {}", size, removal)
 
 
 def _advise_access(usage: DirectoryUsage) -> Iterator[Line]:
