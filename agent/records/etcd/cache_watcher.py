@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from time import monotonic
 from typing import Any
 
@@ -21,7 +21,7 @@ from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere
 from agent.records.etcd.generations import read_generation_info
 from agent.records.etcd.key_layout import GenerationInfo, KeyLayout
-from agent.records.etcd.messages import RequestBody, WatchLine, WatchResponse, range_request
+from agent.records.etcd.messages import RequestBody, WatchEvent, WatchLine, range_request
 from agent.records.record import Kind
 
 log = structlog.get_logger()
@@ -178,9 +178,9 @@ class CacheWatcher:
         url = self.watched_url = self._client.endpoints.best
         self._last_data_at = monotonic()
         begin, end = self._layout.full_range
-        request: RequestBody = {
-            "create_request": range_request(begin, end, start_revision=str(self._cache.revision + 1))
-        }
+        # Not the next revision: etcd drops a deletion if a watch starts at the compacted one (etcd-io/etcd 18089).
+        start = max(1, self._cache.revision)
+        request: RequestBody = {"create_request": range_request(begin, end, start_revision=str(start))}
         try:
             async with (
                 asyncio.timeout(None) as self._watch_timeout,
@@ -213,16 +213,16 @@ class CacheWatcher:
         self._client.check_cluster(url, message.header)
         if message.canceled or message.compact_revision:
             raise _SnapshotRequired
-        if message.events:
+        if events := [event for event in message.events if event.kv.mod_revision > self._cache.revision]:
             self._backoff = 1
-            changes = list(self._parse_events(message))
+            changes = list(self._parse_events(events))
             # Not the header's revision: it is ahead of the events while a watch catches up.
-            touched = self._cache.apply(changes, message.events[-1].kv.mod_revision)
+            touched = self._cache.apply(changes, events[-1].kv.mod_revision)
             if touched:
                 self._on_change(touched)
 
-    def _parse_events(self, message: WatchResponse) -> Iterator[KeyChange]:
-        for event in message.events:
+    def _parse_events(self, events: Iterable[WatchEvent]) -> Iterator[KeyChange]:
+        for event in events:
             if event.kv.key == self._layout.generation_info_key:
                 self._watched_info = event.kv.value
                 raise _SnapshotRequired

@@ -26,6 +26,9 @@ from agent.records.etcd.quorum_check import QuorumCheck
 from agent.records.etcd.transaction import build_transaction
 from agent.records.record_store import Change
 
+_MAX_ATTEMPTS = 100
+"""Transactions of one commit. If the cache differs from etcd, all of them fail, and other commits wait meanwhile."""
+
 
 class Committer:
     """Makes the commits of this head one after the other."""
@@ -65,7 +68,7 @@ class Committer:
         async with self._lock:
             commit_id = secrets.token_hex(8).encode()
             is_confirmed = False
-            while True:
+            for _ in range(_MAX_ATTEMPTS):
                 try:
                     compares, operations = build_transaction(self._cache, self._layout, changes)
                 except (Conflict, PreconditionFailed, NotFound, ContentTooLarge):
@@ -84,6 +87,8 @@ class Committer:
                     break
                 await self._quorum_check.wait_for_revision(revision)
                 is_confirmed = True
+            else:
+                raise Conflict(f"cannot change it: etcd refused {_MAX_ATTEMPTS} attempts. Try again", code="busy")
             self._commit_revision = revision
             await self._quorum_check.wait_for_commit(revision, {change.kind for change in changes})
             self._is_in_doubt = False

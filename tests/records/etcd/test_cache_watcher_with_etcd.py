@@ -50,6 +50,34 @@ async def test_cache_catches_up_after_a_compaction(one_etcd: Etcd, client: EtcdC
         assert await store.list_references() == set()
 
 
+async def test_a_deletion_at_the_compacted_revision_reaches_the_cache(one_etcd, client, root):
+    async with relaying(one_etcd.urls[0]) as relay, open_store(one_etcd, root, relay.url) as store:
+        async with open_store(one_etcd, root, owner=B) as other:
+            await store.commit(Put(Kind.IMAGE, A, {}))
+            relay.mute = True
+            deleted = await other.commit(Delete(Kind.IMAGE, A))
+            await client.call("kv/compaction", {"revision": str(deleted), "physical": True}, EtcdResponse)
+            relay.cut()
+            await wait_for(lambda: relay.watches > 1)
+            relay.mute = False
+            relay.cut()
+            last = await other.commit(Put(Kind.IMAGE, B, {}))
+        await wait_for(lambda: store.revision >= last)
+        assert await store.get(Kind.IMAGE, A) is None
+
+
+async def test_a_new_watch_does_not_report_the_last_change_again(one_etcd, root):
+    async with relaying(one_etcd.urls[0]) as relay, open_store(one_etcd, root, relay.url) as store:
+        await store.commit(Put(Kind.IMAGE, A, {}))
+        notified: list[frozenset[Kind]] = []
+        store.on_change(notified.append)
+        watches = relay.watches
+        relay.cut()
+        await wait_for(lambda: relay.watches > watches)
+        await store.commit(Put(Kind.REPO, B, {}))
+        assert notified == [{Kind.REPO}]
+
+
 async def test_watch_delivers_large_records(one_etcd: Etcd, root: str) -> None:
     async with open_store(one_etcd, root) as store, open_store(one_etcd, root, owner=B) as other:
         text = "x" * 700_000

@@ -94,6 +94,19 @@ async def test_refused_commit_is_not_executed_later(store: EtcdStore, other: Etc
     assert await other.get(Kind.IMAGE, A) is None
 
 
+async def test_a_commit_from_a_wrong_cache_ends_and_frees_the_lock(store, other, relay):
+    await store.commit(Put(Kind.IMAGE, A, {}))
+    relay.drop = b"DELETE"
+    await other.commit(Delete(Kind.IMAGE, A))
+    await wait_for(lambda: not relay.drop)
+    await store.commit(Put(Kind.REPO, A, {}))
+    async with asyncio.timeout(30):
+        with pytest.raises(Conflict) as refused:
+            await store.commit(Delete(Kind.IMAGE, A))
+    assert refused.value.code == "busy"
+    await store.commit(Put(Kind.REPO, B, {}))
+
+
 async def test_commit_that_fills_etcd_succeeds(store: EtcdStore, relay: Relay) -> None:
     relay.full = {1}
     revision = await store.commit(Put(Kind.IMAGE, A, {"v": 1}, expect=ABSENT))

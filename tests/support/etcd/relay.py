@@ -41,6 +41,8 @@ class Relay:
     """The delayed transactions."""
     mute: bool = False
     """Watches open, but get no events."""
+    drop: bytes = b""
+    """The next message of a watch that has these bytes is lost."""
     stall_checks: bool = False
     """The periodic checks of the quorum get no response."""
     watch_delay: float = 0.0
@@ -119,7 +121,9 @@ class Relay:
         with contextlib.suppress(ConnectionError, aiohttp.ClientError):
             await asyncio.sleep(self.watch_delay)
             async for chunk in answer.content.iter_any():
-                if not self.mute:
+                if self.drop and self.drop in chunk:
+                    self.drop = b""
+                elif not self.mute:
                     await response.write(chunk)
 
     def __post_init__(self) -> None:
