@@ -9,6 +9,7 @@ import contextlib
 import fcntl
 import os
 import socket
+import struct
 import sys
 import termios
 import time
@@ -80,10 +81,21 @@ def stderr_is_journal() -> bool:
     return status.st_rdev == null.st_rdev and os.environ.get("SYSTEMD_EXEC_PID") == str(os.getpid())
 
 
+def open_socket(timeout: float) -> socket.socket:
+    """Return a socket whose `sendto` raises BlockingIOError after it has waited for `timeout` seconds.
+
+    The kernel must do the waiting. Python's own timeout polls, and spins: a socket without a connection counts as
+    writable while the receiver's queue is full.
+    """
+    sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    timeval = struct.pack("ll", *divmod(round(timeout * 10**6), 10**6))
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)
+    return sock
+
+
 def send(fields: Fields, path: str = SOCKET) -> None:
     """Send a line. It is lost if journald does not read it within `SEND_TIMEOUT`."""
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-        sock.settimeout(SEND_TIMEOUT)
+    with contextlib.suppress(OSError), open_socket(SEND_TIMEOUT) as sock:
         sock.sendto(encode_datagram(fields), path)
 
 
@@ -93,8 +105,7 @@ def flush(path: str = SOCKET) -> None:
     journald looks up the unit of a line in /proc. If the sender has exited by then, `journalctl -u` misses the line.
     """
     deadline = time.monotonic() + FLUSH_TIMEOUT
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-        sock.settimeout(FLUSH_TIMEOUT)
+    with contextlib.suppress(OSError), open_socket(FLUSH_TIMEOUT) as sock:
         sock.sendto(b"", path)  # journald reads datagrams in order, and ignores an empty one.
         while has_unread(sock) and time.monotonic() < deadline:
             time.sleep(0.01)

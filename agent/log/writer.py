@@ -84,8 +84,7 @@ class JournalWriter:
 
     def _wait_until_read(self) -> None:
         """Return when journald has read an empty line, which it ignores. Its socket takes lines while it hangs."""
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-            sock.settimeout(_RETRY_DELAY)
+        with journald.open_socket(_RETRY_DELAY) as sock:
             while not self._send(sock, []) and not self._closing.wait(_RETRY_DELAY):
                 pass
             while journald.has_unread(sock) and not self._closing.wait(_PROBE_PAUSE):
@@ -93,8 +92,7 @@ class JournalWriter:
 
     def _run(self) -> None:
         next_report = 0.0
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-            sock.settimeout(_RETRY_DELAY)
+        with journald.open_socket(_RETRY_DELAY) as sock:
             while True:
                 line: LogLine | threading.Event | None = None
                 with contextlib.suppress(queue.Empty):
@@ -129,7 +127,7 @@ class JournalWriter:
         while not self._closing.is_set():
             try:
                 sock.sendto(journald.encode_datagram(fields), self._journal)
-            except TimeoutError:
+            except BlockingIOError:
                 continue
             except ConnectionRefusedError:
                 self._closing.wait(_RETRY_DELAY)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import socket
-from contextlib import closing
+import time
+from contextlib import closing, suppress
 from pathlib import Path
 
+from agent.log import journald
 from agent.log.throttle import LogLine, Quota
 from agent.log.writer import JournalWriter
 
@@ -38,3 +40,22 @@ def test_a_flush_returns_when_the_lines_are_in_the_socket(tmp_path) -> None:
                 writer.put(LogLine("Deleting files", "info", {}, [("FILENAME", number)], None))
                 writer.flush()
                 assert journal.recv(100, socket.MSG_DONTWAIT) == f"FILENAME={number}\n".encode()
+
+
+def test_a_queue_that_other_programs_have_filled_costs_no_cpu_and_no_line(tmp_path) -> None:
+    path = str(tmp_path / "journal")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.bind(path)
+        journal.settimeout(30)
+        with suppress(BlockingIOError):
+            for _ in range(100_000):
+                with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as other:
+                    other.sendto(b"MESSAGE=other\n", path)
+        with closing(JournalWriter(path)) as writer:
+            before = time.process_time()
+            writer.put(LogLine("Names", "info", {}, [("MESSAGE", "ours")], None))
+            writer.flush()
+            journald.send([("MESSAGE", "lost")], path)
+            assert time.process_time() - before < 0.1
+            while journal.recv(100) != b"MESSAGE=ours\n":
+                pass
