@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from itertools import accumulate
 
 from agent.base.text.forms import FormError, decode_text, unquote
@@ -13,6 +14,8 @@ MAX_BYTES = 65536
 _JWT = r"(?<![\w.-])eyJ[\w-]*\.[\w-]+\.[\w-]+"
 _DOTTED = r"(?<![\w./@-])[\w-]+\.[\w-]+\.[\w-]+(?![\w-]|\.\w)"
 _BEARER_TOKEN = r"[\w.~+/-]+=*"
+_TOKEN_CHARACTERS = "A-Za-z0-9._~+/=-"
+"""Those of RFC 6750, as a set for both `re` and `tr`."""
 _SEPARATOR = r"""["']?[ \t]*[:=]\s*["']?(?:bearer\s+)?"""
 _LABELS = (rf"access[_ -]?token{_SEPARATOR}", rf"token{_SEPARATOR}|\bbearer\s+")
 """What comes before a token, the most certain first."""
@@ -41,6 +44,15 @@ def find_token(content: bytes) -> str:
         if candidates:
             return candidates[0]
     raise FormError("it has no token")
+
+
+def format_extraction(path: str, content: bytes, token: str) -> str:
+    """Return a shell pipeline that prints the `token` from the file with this content, and does not contain it."""
+    file = shlex.quote(path)
+    start = re.sub(f"[^{_TOKEN_CHARACTERS}]", "", content.decode("latin-1")).find(token)
+    if start < 0 or content.rstrip(b"\n") == token.encode():
+        return f"cat {file}"
+    return f"tr -dc '{_TOKEN_CHARACTERS}' < {file} | cut -b {start + 1}-{start + len(token)}"
 
 
 def _find_candidates(lines: list[str]) -> list[list[str]]:

@@ -8,12 +8,13 @@ missing object would count as unused.
 from __future__ import annotations
 
 import asyncio
+import shlex
 import ssl
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import aiohttp
 import jwt
@@ -25,7 +26,7 @@ from agent.base.errors import Unavailable
 from agent.base.text.advice import Command, Message, Text, command
 from agent.base.text.formatting import format_duration
 from agent.base.text.forms import FormError
-from agent.base.text.token_file import MAX_BYTES, find_token
+from agent.base.text.token_file import MAX_BYTES, find_token, format_extraction
 from agent.config import LiveConfig
 from agent.files.objects.links import has_file
 from agent.files.platform.answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page
@@ -48,6 +49,13 @@ _PERMISSIONS = {
 }
 _DETAIL_FIELDS = {"image": "content", "bootconfig": "kernel", "repo": "iso", "distro": "repos"}
 """If an entry has this field, and it is empty, the object has no file. A distribution lists repositories instead."""
+
+
+class _Token(NamedTuple):
+    """The platform's token. `extraction` is a shell pipeline that prints it."""
+
+    value: str
+    extraction: str
 
 
 class _HttpStatusError(Exception):
@@ -79,7 +87,8 @@ class PlatformClient:
 
     async def read_token_expiry(self) -> datetime | None:
         """Return when the token expires, or None if it has no such field. Raises Unavailable."""
-        return _token_expiry(await self._disks.system.run(_read_token, self._live.config.files.platform_token))
+        token = await self._disks.system.run(_read_token, self._live.config.files.platform_token)
+        return _token_expiry(token.value)
 
     async def fetch_objects(self) -> ObjectsByKind:
         """Read the objects of all kinds. Raises Unavailable unless all answers are complete."""
@@ -87,7 +96,7 @@ class PlatformClient:
         token = await self._disks.system.run(_read_token, files.platform_token)
         async with aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(ssl=await self._disks.system.run(_tls_context, files.platform_ca)),
-            headers={"Authorization": f"Bearer {token}", "Accept": "application/json"},
+            headers={"Authorization": f"Bearer {token.value}", "Accept": "application/json"},
             timeout=aiohttp.ClientTimeout(total=None),
         ) as session:
             reader, objects = _Reader(session, files.platform_url.rstrip("/"), self._timeout), {}
@@ -100,16 +109,17 @@ class PlatformClient:
                     raise Unavailable(reason) from err
             return objects
 
-    def _explain_error(self, err: Exception, kind: str, url: str, token: str) -> tuple[str, Text]:
+    def _explain_error(self, err: Exception, kind: str, url: str, token: _Token) -> tuple[str, Text]:
         """Return why a request failed, and what to do."""
         files = self._live.config.files
         new_token = Message("Run: {}", token_command(files.platform_token))
-        ca = Message(" --cacert {}", files.platform_ca) if files.platform_ca else ""
+        ca = f" --cacert {shlex.quote(str(files.platform_ca))}" if files.platform_ca else ""
         # The words of a Command cannot have a substitution.
-        retry = Message('Run: curl{} --oauth2-bearer "$(cat {})" {}', ca, files.platform_token, url)
+        retry = Message('Run: curl{} --oauth2-bearer "$({})" {}', ca, token.extraction, shlex.quote(url))
         match err:
             case _HttpStatusError(status=401):
-                expires, now = _token_expiry(token), self._clock.now()
+                expires = _token_expiry(token.value)
+                now = self._clock.now()
                 if expires is not None and expires <= now:
                     return f"the token expired {format_duration((now - expires).total_seconds())} ago", new_token
                 return f"the platform does not accept the token: {err}", new_token
@@ -240,11 +250,13 @@ def _tls_context(ca: Path | None) -> ssl.SSLContext:
         ) from err
 
 
-def _read_token(path: Path) -> str:
+def _read_token(path: Path) -> _Token:
     """Read the token from its file. Raises Unavailable."""
     try:
         with path.open("rb") as file:
-            return find_token(file.read(MAX_BYTES + 1))
+            content = file.read(MAX_BYTES + 1)
+        token = find_token(content)
+        return _Token(token, format_extraction(str(path), content, token))
     except (OSError, FormError) as err:
         raise Unavailable(
             Message(

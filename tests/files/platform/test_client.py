@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Callable
 from datetime import timedelta
 from pathlib import Path
@@ -230,6 +231,38 @@ async def test_an_incomplete_answer_is_refused(platform: Platform, respond: Resp
     assert why in reason
     curl = f'curl --cacert {platform.directory}/ca.pem --oauth2-bearer "$(cat {platform.token})" {platform.url}/images'
     assert reason.endswith(f". Run: {curl}")
+
+
+JWT = f"eyJhbGciOiJIUzI1NiJ9.e30.{'s' * 43}"
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        f"{JWT}\n".encode(),
+        f"{JWT}\r\n".encode(),
+        json.dumps({"refresh_token": "a.b.c", "access_token": JWT}, indent=2).encode(),
+        f"# für den Agenten\nexport TOKEN='{JWT}'\n".encode(),
+        f"Authorization: Bearer {JWT}".encode("utf-16"),
+        f"{JWT[:40]} \\\n{JWT[40:]}\n".encode(),
+    ],
+    ids=["plain", "CRLF", "JSON", "variable", "UTF-16", "wrapped"],
+)
+async def test_the_advised_curl_sends_the_token_that_the_agent_has_sent(platform: Platform, content: bytes) -> None:
+    sent = []
+
+    async def forbid(request: web.Request) -> web.StreamResponse:
+        sent.append(request.headers["Authorization"])
+        return web.Response(status=403)
+
+    platform.token = platform.directory / "the token"
+    platform.token.write_bytes(content)
+    async with serving(application(JWT, forbid), tls(platform.directory / "server.pem")) as url:
+        reason = await refusal(platform.source(url=url))
+        curl = await asyncio.create_subprocess_shell(f"curl --silent --noproxy '*' {reason.partition('Run: curl ')[2]}")
+        await curl.wait()
+    assert sent == [f"Bearer {JWT}"] * 2
+    assert JWT not in reason
 
 
 LISTS: dict[str, Callable[[dict[str, Any]], object]] = {
