@@ -130,7 +130,8 @@ class _FieldHandlers:
     async def _read_conditions(self, request: RequestContext, record: Record) -> UploadTarget:
         """Check the preconditions of a change, and return the target that requires them again at the commit.
 
-        If-Match can have the ETag of the record or of the file. `If-None-Match: *` requires an empty field.
+        If-Match can have the ETag of the record or of the file, or `*` for any file. `If-None-Match: *` requires an
+        empty field.
         """
         request.audit_fields["object"] = record.uid
         http = request.http
@@ -155,7 +156,14 @@ class _FieldHandlers:
             if before.get(field) != record.body.get(field):
                 raise FieldChanged(f"the {field} of the {record.kind} has changed during the request")
 
+        def require_any_file(before: Body, _: Body | None) -> None:
+            if not before.get(field):
+                raise FieldChanged(f"the {record.kind} has no file as its {field}")
+
         guard: Guard = allow_change
+        if if_match == "*":
+            require_any_file(record.body, None)
+            guard = require_any_file
         if is_about_file or has_date or if_none_match:
             guard = require_same_file
         revision = None if is_about_file else request.if_match

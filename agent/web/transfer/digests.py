@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from agent.base.checksums import Checksum
-from agent.base.errors import InvalidValue
+from agent.base.errors import BadRequest, InvalidValue
 
 _HEADERS = ("repr-digest", "content-digest")
 """They are the same for a whole file without an encoding."""
@@ -19,9 +19,14 @@ _FORM = "Send sha-256=:BASE64:, with the output of `openssl dgst -sha256 -binary
 
 
 def parse_digests(headers: Iterable[tuple[str, str]]) -> frozenset[Checksum]:
-    """Return the checksums in the headers. Raises InvalidValue for a header that would check nothing."""
+    """Return the checksums in the headers. Raises InvalidValue for a header that would check nothing.
+
+    Raises BadRequest if they announce a digest in a trailer, because aiohttp discards trailers.
+    """
     checksums, is_given = set(), False
     for name, value in headers:
+        if name.lower() == "trailer" and any(field.strip() in _HEADERS for field in value.lower().split(",")):
+            raise BadRequest("the agent does not read trailers. Send the digest as a header")
         if name.lower() not in _HEADERS:
             continue
         is_given = True

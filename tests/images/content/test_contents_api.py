@@ -211,6 +211,8 @@ async def test_a_file_that_shrinks_during_a_download_ends_the_connection(head):
         ('If-Match: "1-2-3"', 1, (412, "stale")),
         ("If-None-Match: *", 1, (412, "stale")),
         ("Content-Range: bytes 5-5/6", 1, (400, "malformed")),
+        ("Trailer: Repr-Digest", None, (400, "malformed")),
+        ("Trailer: X\r\ntrailer: Y, content-digest", None, (400, "malformed")),
         ("Content-Encoding: gzip", 1, (400, "malformed")),
         ("Content-Type: multipart/form-data; boundary=x", 1, (400, "malformed")),
         (f"X-Head: {'2' * 32}", 1, (422, "another-head")),
@@ -219,6 +221,16 @@ async def test_a_file_that_shrinks_during_a_download_ends_the_connection(head):
 async def test_a_wrong_upload_is_refused_before_its_first_byte(head, header, size, expected):
     assert error((await announce(head, header, size=size))[0]) == expected
     await assert_unchanged(head)
+
+
+async def test_if_match_with_a_star_requires_a_file_until_the_commit(head):
+    finish = await begin(head, "If-Match: *")
+    assert (await ask(head, "PUT", CONTENT, data=b"between", headers={"If-Match": "*"})).status == 200
+    assert (await finish()).status == 200
+    finish = await begin(head, "If-Match: *")
+    assert (await ask(head, "PATCH", "/image/a", json={"content": None})).status == 200
+    assert error(await finish()) == (412, "stale")
+    assert error((await announce(head, "If-Match: *"))[0]) == (412, "stale")
 
 
 async def test_a_frozen_object_a_witness_and_the_store_of_the_platform_take_no_upload(head):
