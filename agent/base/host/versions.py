@@ -14,9 +14,9 @@ MINIMUM_VERSIONS = {
     "OpenSSL": "3.0",
     "glibc": "2.34",
     "Linux": "5.14",
-    "etcd": "3.4",
+    "etcd": "3.4.17",
 }
-"""Those of RHEL 9.2. etcd's is that of Debian 12."""
+"""Those of RHEL 9.2. The JSON gateway of an older etcd cannot answer with more than 4 MiB."""
 
 
 def describe_unsupported(name: str, version: str) -> str | None:

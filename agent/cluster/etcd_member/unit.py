@@ -158,7 +158,7 @@ class EtcdUnit:
         if await self._disks.system.run(os.path.exists, "/etc/debian_version"):
             todo = Message.of(command("apt-get", "install", "etcd-server").then(systemctl("mask", "--now", "etcd")))
         else:
-            todo = Message("install etcd 3.4 or newer as {}, or set [etcd] binary to its path", self._binary)
+            todo = Message("install etcd 3.4.17 or newer as {}, or set [etcd] binary to its path", self._binary)
         raise Unavailable(
             Message("cannot start the database: there is no {}. Run: {}", self._binary, todo), code="no-etcd"
         )

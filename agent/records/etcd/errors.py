@@ -109,5 +109,5 @@ def error_from_response(status: int, body: bytes) -> AgentError:
     if "too many operations" in message:
         return ContentTooLarge("the change has too many records for etcd: raise its --max-txn-ops")
     if code == 0 and status == 404:
-        return DependencyFailed("this etcd has no v3 API: install etcd 3.4 or newer", code="etcd")
+        return DependencyFailed("this etcd has no v3 API: install etcd 3.4.17 or newer", code="etcd")
     return DependencyFailed(f"etcd refuses the request: {short}", code="etcd")

@@ -25,6 +25,7 @@ ROOT = Path(__file__).parents[3]
         ("OpenSSL", "OpenSSL 3.0.7 1 Nov 2022", "OpenSSL 1.1.1k  FIPS 25 Mar 2021", "1.1.1"),
         ("glibc", "glibc 2.34", "glibc 2.28", "2.28"),
         ("Linux", "5.14.0-427.13.1.el9_4.x86_64", "5.4.0-42-generic", "5.4.0"),
+        ("etcd", "etcd Version: 3.4.17", "etcd Version: 3.4.16", "3.4.16"),
         ("etcd", "3.10.0", "3.3.25", "3.3.25"),
     ],
 )

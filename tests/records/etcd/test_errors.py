@@ -43,7 +43,7 @@ def test_error_of_each_response(status: int, body: bytes, kind: type[AgentError]
 
 
 def test_an_etcd_before_3_4_is_refused_with_the_needed_version() -> None:
-    assert "install etcd 3.4 or newer" in error_from_response(404, b"404 page not found\n").reason
+    assert "install etcd 3.4.17 or newer" in error_from_response(404, b"404 page not found\n").reason
 
 
 HTTP_STATUS = {1: 408, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 9: 400, 11: 400, 14: 503, 16: 401}
