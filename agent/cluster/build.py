@@ -6,6 +6,7 @@ from functools import partial
 
 from agent.base.host.addresses import own_subnets
 from agent.base.text.advice import Text
+from agent.boot.build import Boot
 from agent.cluster import removal_routes
 from agent.cluster.ca import routes as ca_routes
 from agent.cluster.ca.rotation import CaRotation
@@ -22,6 +23,7 @@ from agent.cluster.join.server import JoinServer
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.cluster.lifecycle.diverged_member import restart_if_diverged
 from agent.cluster.lifecycle.manager import MembershipManager
+from agent.cluster.provider_survey import ProviderSurvey
 from agent.cluster.routes import routes
 from agent.cluster.running_heads import RunningHeads
 from agent.copies.build import Copies
@@ -31,6 +33,7 @@ from agent.heads.build import Heads
 from agent.heads.own_certificate import CertificateService
 from agent.peers.clone_check import check_not_cloned
 from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.services.build import Services
 from agent.tls.cluster_members import Head
 
 MEMBERS_INTERVAL = 5.0
@@ -61,6 +64,8 @@ def build_cluster(
     heads: Heads,
     maintenance: DatabaseMaintenance,
     copies: Copies,
+    boot: Boot,
+    services: Services,
 ) -> Cluster:
     """`database` is the one that `open_membership` returned."""
     clock = runtime.clock
@@ -112,6 +117,7 @@ def build_cluster(
     rotation = CaRotation(runtime.disks, database, registry, client, backups, runtime.restart, vote, interruptions)
     clock_check = ClockCheck(records, heads.peer_clocks.find_wrong_clock)
     running = RunningHeads(heads.service, core.members, core.peers, runs_etcd=etcd is not None)
+    providers = ProviderSurvey(heads.service, boot.survey, services.supervisor, core.peers, clock)
     periodic = []
     if certificate.renewer is not None:
         periodic.append(Periodic("CA rotation", ROTATION_INTERVAL, rotation.reconcile, rotation.changed, may_wait=True))
@@ -145,7 +151,7 @@ def build_cluster(
                 find_sole_files,
                 backups,
             ),
-            *removal_routes.routes(heads.service, membership, find_sole_files),
+            *removal_routes.routes(heads.service, membership, find_sole_files, providers.find_obstacle),
             *ca_routes.routes(rotation),
             *peer_routes.routes(etcd, records),
         ],

@@ -264,7 +264,7 @@ def check_etcd_version(versions: MemberVersions) -> list[Finding]:
         todo = f"before the other heads get etcd {running}, let them run etcd {missed} or a later {cluster}"
         return [warning(ETCD_VERSION_CHECK, THIS_HEAD, detail, todo, cause="etcd-upgraded-early")]
     if parse_version(installed) > parse_version(running) > ():
-        restart = ctl("heads", "ok-to-stop", "--wait", "300").then(systemctl("restart", ETCD_UNIT))
+        restart = ctl("heads", "ok-to-stop", "--quorum-only", "--wait", "300").then(systemctl("restart", ETCD_UNIT))
         note = Message("etcd {} is installed, and {} still runs. To restart it: `{}`", installed, running, restart)
         return [ok(ETCD_VERSION_CHECK, THIS_HEAD, note)]
     return []

@@ -71,7 +71,7 @@ class Week:
     def reinstall(self):
         for head in self.heads:
             install = f"apt-get install --reinstall ./{NAME}_{__version__}-1_amd64.deb"
-            self.she.runs(f"cw-headctl heads ok-to-stop --wait 60 && {install}", head)
+            self.she.runs(f"cw-headctl heads ok-to-stop --quorum-only --wait 60 && {install}", head)
             self.watch(head)
 
     def mirror_during_a_scan(self):

@@ -31,7 +31,8 @@ def test_version_may_start(installed, cluster, previous):
 @pytest.mark.parametrize(
     ("installed", "cluster", "previous", "advice"),
     [
-        ("3.3.25", "", "", "needs etcd 3.4 or newer"),
+        ("3.3.25", "", "", "needs etcd 3.4.17 or newer"),
+        ("3.4.16", "3.4", "3.4.16", "needs etcd 3.4.17 or newer"),
         ("3.4.23", "3.5", "3.5.16", "Install etcd 3.5 or newer"),
         ("3.6.4", "3.5", "3.5.16", "3.5.32 or later"),
         ("3.6.4", "3.5", "3.5.9", "3.5.32 or later"),
@@ -50,7 +51,11 @@ def test_refusal_names_the_version_to_install(installed, cluster, previous, advi
 @pytest.mark.parametrize(
     ("versions", "level", "words"),
     [
-        (("3.5.16", "3.4.23", "3.4"), "ok", "systemctl restart clusterware-head-agent-etcd"),
+        (
+            ("3.5.16", "3.4.23", "3.4"),
+            "ok",
+            "--quorum-only --wait 300 && systemctl restart clusterware-head-agent-etcd",
+        ),
         (("3.5.30", "3.5.9", "3.5"), "ok", "3.5.30 is installed, and 3.5.9 still runs"),
         (("3.6.14", "3.5.32", "3.5"), "ok", "restart"),
         (("3.6.14", "3.5.21", "3.5"), "warning", "install etcd 3.5.32"),

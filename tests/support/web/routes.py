@@ -46,6 +46,10 @@ async def no_sole_files(uids: Collection[str]) -> dict[str, SoleFiles]:
     return dict.fromkeys(uids, SoleFiles())
 
 
+async def no_obstacle(_uid):
+    return None
+
+
 async def no_rollback_needs():
     return []
 
@@ -55,6 +59,7 @@ def agent_routes(**objects: object) -> list[Route]:
     objects.setdefault("disks", DISKS)
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
+    objects.setdefault("find_obstacle", no_obstacle)
     objects.setdefault("rollbacks", no_rollback_needs)
     objects.setdefault("searching_peers", SimpleNamespace(progress=None))
     routes = []

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import time
 
+import msgspec
+from msgspec.structs import replace
+
 from agent.base.text.advice import Message, ctl, head
 from agent.ctl.client.api import request
 from agent.ctl.commands.heads import views
@@ -42,7 +45,11 @@ def _check_stop_once(arguments: Arguments) -> Result[StopCheck]:
         reason = Message("the agent is older than 0.3.0. Ask on an upgraded head, or run: {}", ctl("status"))
         raise CliError(Message("cannot {}: {}", doing, reason)) from None
     check = reply.data
-    return Result(check, views.stop_check, json=reply.raw_data, exit_status=degraded_if(not check.ok))
+    data = reply.raw_data
+    if arguments.quorum_only and check.obstacle and check.obstacle.concerns_only_nodes:
+        check = replace(check, ok=True, obstacle=None, reason="the database can spare it", steps=msgspec.UNSET)
+        data = msgspec.to_builtins(check)
+    return Result(check, views.stop_check, json=data, exit_status=degraded_if(not check.ok))
 
 
 def set_maintenance(arguments: Arguments) -> Result[Maintenance]:

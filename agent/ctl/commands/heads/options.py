@@ -33,6 +33,11 @@ def add_arguments(parser: ArgumentParser) -> None:
     stop.add_argument(
         "--wait", metavar="SECONDS", type=parse_seconds, default=0.0, help="poll until it is safe, with this timeout"
     )
+    stop.add_argument(
+        "--quorum-only",
+        action="store_true",
+        help="ignore boot sets and services, as for a restart of the agent or etcd",
+    )
 
     summary = "Put a head into maintenance: no alerts about its downtime, no removal, no restarts of services"
     maintenance = add_command(commands, "maintenance", set_maintenance, summary, scope="one head")

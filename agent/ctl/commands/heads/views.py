@@ -186,7 +186,9 @@ def stop_check(check: StopCheck) -> Iterator[Block]:
         yield Message("{} may be stopped: {}.", head(check.uid), check.reason)
     else:
         reason = Message.from_steps(check.steps or (), check.reason)
-        yield Message("{} must keep running: {}. To see why: {}", head(check.uid), reason, ctl("status"))
+        if not reason.commands:
+            reason = Message("{}. To see why: {}", reason, ctl("status"))
+        yield Message("{} must keep running: {}", head(check.uid), reason)
     yield from describe_sole_files({check.uid: check.sole_files})
 
 

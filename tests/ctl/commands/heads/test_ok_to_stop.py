@@ -42,3 +42,15 @@ def test_agent_without_the_route_is_not_waited_for(tmp_path: Path) -> None:
     with scripted(tmp_path, {"GET /head/self/ok-to-stop": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "heads", "ok-to-stop", "--wait", "600")
     assert (done.returncode, "older than 0.3.0" in done.stderr) == (ExitStatus.FAILED, True)
+
+
+@pytest.mark.parametrize("obstacle", ["last-boot-set", "last-service", "quorum", "last-head", "of-a-later-release"])
+@pytest.mark.parametrize("options", [[], ["--quorum-only"], ["--quorum-only", "--wait=1"]])
+def test_quorum_only_ignores_just_boot_sets_and_services(tmp_path: Path, obstacle: str, options: list[str]) -> None:
+    is_ignored = bool(options) and obstacle in ("last-boot-set", "last-service")
+    with scripted(tmp_path, {ROUTE: ok({"uid": ONE, "ok": False, "obstacle": obstacle, "reason": "why"})}) as agent:
+        done = ctl(agent.socket, "heads", "ok-to-stop", "--json", *options)
+    check = json.loads(done.stdout)
+    assert done.returncode == (ExitStatus.OK if is_ignored else ExitStatus.DEGRADED)
+    assert check["ok"] is is_ignored
+    assert check["obstacle"] == (None if is_ignored else obstacle)

@@ -370,12 +370,22 @@ def test_a_head_whose_service_is_unhealthy_comes_first(cluster: Cluster) -> None
     ("check", "has_quorum", "is_restarted"),
     [
         (stop_check(None), True, True),
+        (stop_check(StopObstacle.LAST_BOOT_SET), True, True),
+        (stop_check(StopObstacle.LAST_SERVICE), True, True),
         (refused(503, "the database is away"), True, False),
         (NO_ROUTE, True, True),
         (stop_check(StopObstacle.NO_QUORUM), False, True),
         (refused(503, "the database is away"), False, True),
     ],
-    ids=["enough voters", "no answer", "agent of 0.2", "repair", "repair without an answer"],
+    ids=[
+        "enough voters",
+        "last boot set",
+        "last service",
+        "no answer",
+        "agent of 0.2",
+        "repair",
+        "repair without an answer",
+    ],
 )
 def test_etcd_waits_only_for_a_quorum_that_it_had(
     cluster: Cluster, check: Envelope, *, has_quorum: bool, is_restarted: bool

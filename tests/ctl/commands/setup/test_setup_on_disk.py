@@ -353,8 +353,9 @@ def test_a_package_takes_over_nothing_if_pip_has_installed_nothing(tmp_path: Pat
         (ETCD_UNIT, StopObstacle.QUORUM, 2),
         (ETCD_UNIT, StopObstacle.NO_QUORUM, 1),
         (SERVICE_UNIT, StopObstacle.QUORUM, 0),
+        (ETCD_UNIT, StopObstacle.LAST_SERVICE, 1),
     ],
-    ids=["etcd", "repair", "agent"],
+    ids=["etcd", "repair", "agent", "last service"],
 )
 def test_only_a_restart_of_etcd_that_would_end_the_quorum_waits(
     tmp_path: Path, unit: str, obstacle: StopObstacle, checks: int

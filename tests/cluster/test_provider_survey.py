@@ -1,0 +1,73 @@
+"""`heads ok-to-stop` on agents that ask each other about their services and boot sets."""
+
+from contextlib import AsyncExitStack
+
+import pytest
+
+from agent.records.record import Kind
+from agent.records.record_store import Put
+from agent.systemd.units import UnitSnapshot
+from tests.support.agents.local_head import CLUSTER, QUICK, LocalHead, connected_heads
+from tests.support.ctl.running import unit
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.release
+
+WORKS = UnitSnapshot((unit("clusterware-dhcpd"),))
+FAILED = UnitSnapshot((unit("clusterware-dhcpd", active_state="failed", sub_state="failed", main_pid=0),))
+
+
+async def obstacle(asked, about):
+    return (await asked.data("GET", f"/head/{about.uid}/ok-to-stop"))["obstacle"]
+
+
+async def wait_until_up(*heads):
+    await wait_for(lambda: all(one.state_of(other) == "up" for one in heads for other in heads))
+
+
+async def test_the_last_working_service_holds_its_head_whichever_head_is_asked(tmp_path):
+    async with connected_heads(tmp_path, 2) as (one, two):
+        await wait_until_up(one, two)
+        one.units.report(WORKS)
+        two.units.report(FAILED)
+        assert await obstacle(one, one) == await obstacle(two, one) == "last-service"
+        assert await obstacle(one, two) is None
+        done = await one.ctl("heads", "ok-to-stop")
+        assert done.returncode == 3
+        assert done.stdout.count("To see why") == 1
+        assert "services status clusterware-dhcpd" in done.stdout
+        assert (await one.ctl("heads", "ok-to-stop", "--quorum-only")).returncode == 0
+        two.units.report(WORKS)
+        assert await obstacle(one, one) is None
+
+
+async def test_the_services_of_a_witness_do_not_count(tmp_path):
+    async with connected_heads(tmp_path, 2) as (one, two):
+        await wait_until_up(one, two)
+        await one.know(two, witness=True)
+        for own, other in ((WORKS, FAILED), (FAILED, WORKS)):
+            one.units.report(own)
+            two.units.report(other)
+            assert await obstacle(one, one) is None
+            assert await obstacle(one, two) is None
+
+
+async def test_the_last_boot_set_holds_its_head_but_hides_no_other_obstacle(tmp_path):
+    async with AsyncExitStack() as stack:
+        one, two = [
+            await stack.enter_async_context(
+                LocalHead(tmp_path, number, f"{QUICK}\n[boot]\ndirectory = {tmp_path}/boot{number}\n").built()
+            )
+            for number in (2, 3)
+        ]
+        for head, other in ((one, two), (two, one)):
+            await head.records.commit(Put(Kind.CLUSTER, "cluster", {"id": CLUSTER}))
+            await head.know(other)
+        await stack.enter_async_context(one.serving())
+        (tmp_path / "kernel").write_bytes(bytes(100))
+        await one.ctl("bootconfigs", "add", "gpu", "--kernel", str(tmp_path / "kernel"))
+        assert await obstacle(one, one) == "last-head"
+        await stack.enter_async_context(two.serving())  # It has its own database, so it stays behind.
+        await wait_until_up(one, two)
+        assert await obstacle(one, one) == "last-boot-set"
+        assert "bootconfigs show gpu" in (await one.ctl("heads", "ok-to-stop")).stdout
