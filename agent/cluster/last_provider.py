@@ -63,7 +63,7 @@ def find_last_service(uid: str, heads: Mapping[str, HeadServices]) -> Obstacle |
                     service.name,
                     service.state,
                     head(other),
-                    ctl("services", "status", *operands(service.name), on=other),
+                    ctl("--head", other, "services", "status", *operands(service.name)),
                 )
                 return Obstacle(StopObstacle.LAST_SERVICE, reason)
     return None

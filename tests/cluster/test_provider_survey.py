@@ -35,7 +35,7 @@ async def test_the_last_working_service_holds_its_head_whichever_head_is_asked(t
         done = await one.ctl("heads", "ok-to-stop")
         assert done.returncode == 3
         assert done.stdout.count("To see why") == 1
-        assert "services status clusterware-dhcpd" in done.stdout
+        assert f"--head {two.uid} services status clusterware-dhcpd" in done.stdout
         assert (await one.ctl("heads", "ok-to-stop", "--quorum-only")).returncode == 0
         two.units.report(WORKS)
         assert await obstacle(one, one) is None
