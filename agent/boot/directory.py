@@ -24,6 +24,7 @@ from agent.base.text.advice import Command
 from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
+from agent.boot.unbootable import check_bootable
 from agent.boot.web_access import admit_command, may_web_server_enter
 
 log = structlog.get_logger()
@@ -111,6 +112,7 @@ class BootDirectory:
     ) -> Update:
         """Activate each boot set whose files are intact. `faults` has the others, by filename.
 
+        Otherwise the active set stays, unless it has a corrupt upload.
         A set is removed `min_age` seconds after the last link to it. With None, nothing is removed.
         """
         listing = self.read(names := {plan.name for plan in plans})
@@ -123,8 +125,11 @@ class BootDirectory:
         states, written = [], []
         try:
             for plan in plans:
-                targets = plan.problem or self._find_targets(plan, faults, store)
+                active = listing.find_active(plan.name)
+                targets = plan.problem or self._find_targets(plan, active, faults, store)
                 if isinstance(targets, BootProblem):
+                    if _has_corrupt_file(active.values(), faults, store):
+                        self._withdraw(plan.name, listing)
                     set_id = listing.links.get(plan.name)
                     if set_id in intact:
                         condition = self._judge_files(listing.sets[set_id].values(), faults, store)
@@ -164,6 +169,15 @@ class BootDirectory:
             next_removal=next_removal,
         )
 
+    def withdraw_all(self, now: float, min_age: float) -> None:
+        """Offer no set any more, and remove each after `min_age` seconds. Unlike `update`, it creates nothing."""
+        listing = self.read()
+        for name in list(listing.links):
+            self._withdraw(name, listing)
+        if not listing.foreign:
+            self._remove_needless(listing, (), now, min_age)
+        self._note_files(listing)
+
     def _prepare(self) -> None:
         """Also fails if there is nothing to write now, so that the next change does not come as a surprise."""
         if not self.root.exists():
@@ -194,8 +208,13 @@ class BootDirectory:
             return bool(is_open) and is_as_written(set_id, file.read(_MAX_SCRIPT_BYTES).decode(), listing.sets[set_id])
         return False
 
-    def _find_targets(self, plan: Plan, faults: Mapping[str, BootProblem], store: str) -> dict[str, str] | BootProblem:
-        """A link in the store is resolved, so that a change of that link changes no set."""
+    def _find_targets(
+        self, plan: Plan, active: Mapping[str, str], faults: Mapping[str, BootProblem], store: str
+    ) -> dict[str, str] | BootProblem:
+        """A link in the store is resolved, so that a change of that link changes no set.
+
+        Nodes already get the `active` targets, so their content holds back no other change.
+        """
         if found := [(part, faults[name]) for part, name in plan.files.items() if name in faults]:
             part, fault = min(found, key=lambda one: (one[1].cause is BootCause.AWAITED, one[1].is_outside))
             return replace(fault, reason=f"its {part} {fault.reason}")
@@ -203,6 +222,8 @@ class BootDirectory:
         for part, path in targets.items():
             if (status := _stat_file(path, store)) is None:
                 return BootProblem(BootCause.FILE, f"its {part} is not a regular file in the store")
+            if path != active.get(part) and (problem := check_bootable(part, path)):
+                return problem
             if not status.st_mode & stat.S_IROTH:
                 return BootProblem(BootCause.PRIVATE, f"not all users may read its {part}", path)
             self._stamps[path] = status.st_size, status.st_mtime_ns
@@ -246,13 +267,16 @@ class BootDirectory:
         draft.symlink_to(target)
         draft.replace(path)
 
+    def _withdraw(self, name: str, listing: Listing) -> None:
+        (self.root / name).unlink(missing_ok=True)
+        del listing.links[name]
+        # Logged here, because the rest of the round may fail. `object` gives each name a quota of its own.
+        log.info("Boot set withdrawn", object=name)
+
     def _remove_needless(self, listing: Listing, names: Collection[str], now: float, min_age: float | None) -> None:
         """The age of a set counts from the start of the agent at the earliest, so a wrong date does no harm."""
         for name in [name for name in listing.links if name not in names and min_age is not None]:
-            (self.root / name).unlink(missing_ok=True)
-            del listing.links[name]
-            # Logged here, because the rest of the round may fail. `object` gives each name a quota of its own.
-            log.info("Boot set withdrawn", object=name)
+            self._withdraw(name, listing)
         unlinked = listing.sets.keys() - listing.links.values()
         self._unlinked_since = {set_id: self._unlinked_since.get(set_id, now) for set_id in unlinked}
         for set_id, since in self._unlinked_since.items():
@@ -278,6 +302,11 @@ class BootDirectory:
         places = {self.root.resolve(), Path(store), *map(Path, {os.path.dirname(path) for path in paths})}
         directories = sorted({one for place in places for one in (place, *place.parents)})
         return [one for one in directories if one.exists() and not may_web_server_enter(one)]
+
+
+def _has_corrupt_file(paths: Iterable[str], faults: Mapping[str, BootProblem], store: str) -> bool:
+    filenames = [path.removeprefix(f"{store}/") for path in paths]
+    return any(faults[filename].is_corrupt for filename in filenames if filename in faults)
 
 
 def _make_directory(path: Path) -> None:

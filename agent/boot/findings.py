@@ -144,9 +144,9 @@ def boot_checks(keeper: BootKeeper | None, live: LiveConfig) -> list[DoctorCheck
             detail = "[boot] directory has no effect, because the file store is the platform's"
             todo = "remove that key, or give the agent a store of its own with [files] root"
             return DoctorCheckResult([warning(CHECK, THIS_HEAD, detail, todo, cause="boot-platform-store")])
-        if keeper.is_witness():
-            return DoctorCheckResult([ok(CHECK, THIS_HEAD, "a witness keeps none")])
         outcome = await keeper.look()
+        if keeper.is_witness() and outcome.is_usable:
+            return DoctorCheckResult([ok(CHECK, THIS_HEAD, "a witness keeps none")])
         is_waiting = any(_may_wait(state, outcome) for state in outcome.update.states)
         return DoctorCheckResult(check_outcome(outcome, keeper.root), is_complete=outcome.is_usable and not is_waiting)
 

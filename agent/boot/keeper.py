@@ -119,9 +119,9 @@ async def find_faults(own: OwnCopies, replicator: Replicator, filenames: Set[str
             return BootProblem(BootCause.AWAITED, "is not verified yet")
         if copy.state is CopyState.MISSING and copy.filename in arriving:
             return BootProblem(BootCause.AWAITED, "is being copied")
-        return BootProblem(
-            BootCause.FILE, "cannot be verified" if copy.state is CopyState.UNKNOWN else f"is {copy.state}"
-        )
+        if copy.state is CopyState.UNKNOWN:
+            return BootProblem(BootCause.FILE, "cannot be verified")
+        return BootProblem(BootCause.FILE, f"is {copy.state}", is_corrupt=copy.is_corrupt_upload)
 
     return {copy.filename: describe(copy) for copy in copies}
 
@@ -175,7 +175,7 @@ class BootKeeper:
     async def _run_round(self) -> Pause:
         this_round, self._next_round, began = self._next_round, asyncio.Event(), self._clock.monotonic()
         try:
-            update = Update() if self.is_witness() else await self._update()
+            update = await (self._withdraw_all() if self.is_witness() else self._update())
             now, since = self._clock.monotonic(), self._awaited_since
             awaited = [one.plan.uid for one in update.states if one.problem and one.problem.cause is BootCause.AWAITED]
             self._awaited_since = {uid: since.get(uid, now) for uid in awaited}
@@ -194,6 +194,12 @@ class BootKeeper:
             this_round.set()
         until_removal = max(0.0, update.next_removal - now)
         return Pause(min(INTERVAL, until_removal), rest=min(0.2, now - began))
+
+    async def _withdraw_all(self) -> Update:
+        """A witness may have been a head with sets, and gets no files to keep them current."""
+        min_age = self._live.config.files.min_age
+        await self._disk.run(lambda: self._disk.directory.withdraw_all(self._clock.monotonic(), min_age))
+        return Update()
 
     async def _update(self) -> Update:
         config, store, directory = self._live.config, self._store, self._disk.directory

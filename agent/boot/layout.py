@@ -38,6 +38,10 @@ class Listing(NamedTuple):
     foreign: list[str]
     """What the agent has not made, relative to the directory."""
 
+    def find_active(self, name: str) -> dict[str, str]:
+        """Return the targets of the active set of a boot configuration. Empty if it has none."""
+        return self.sets.get(self.links.get(name, ""), {})
+
 
 def compute_tag(name: str) -> str:
     """Return how the IDs of a boot configuration's sets begin. That tells its link from somebody else's to the set."""

@@ -43,6 +43,7 @@ class BootCause(StrEnum):
     AWAITED = "boot-file-awaited"
     FILE = "boot-file"
     PRIVATE = "boot-file-private"
+    UNBOOTABLE = "boot-file-unbootable"
 
 
 class BootProblem(Struct, frozen=True):
@@ -53,6 +54,8 @@ class BootProblem(Struct, frozen=True):
     path: str = ""
     is_outside: bool = False
     """The file is behind a link that leads out of the store."""
+    is_corrupt: bool = False
+    """The file is a damaged upload, which no set may offer."""
 
 
 class Plan(Struct, frozen=True):

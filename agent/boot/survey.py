@@ -13,6 +13,7 @@ from agent.boot.plan import BootCause, BootProblem, Plan
 from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
 from agent.images.validation.change_warnings import script_url
+from agent.log.head_names import HEAD_NAMES
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore
@@ -26,13 +27,15 @@ _MAX_ANSWER_BYTES = 2**24
 def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
     """Compare a plan with the answers of the heads, by uid. The URL is that of the first one that has a directory."""
     url = next((script_url(one.url, plan.name) for one in answers.values() if one.url), None)
-    result = SetHeads(plan.uid, plan.name, url, plan.problem is not None, [], {}, [])
+    is_refused = plan.problem is not None or any(_is_unbootable(plan, answer) for answer in answers.values())
+    result = SetHeads(plan.uid, plan.name, url, is_refused, [], {}, [])
     for uid, answer in answers.items():
         served = answer.sets.get(plan.uid)
         if answer.reason:
             result.behind[uid] = answer.reason
         elif answer.url is None:
-            continue
+            if url:
+                result.without_directory[uid] = HEAD_NAMES.by_uid.get(uid, uid)
         elif served is None or served.version != plan.version:
             result.behind[uid] = "it has other records"
         elif served.reason:
@@ -44,11 +47,19 @@ def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
     return result
 
 
+def _is_unbootable(plan: Plan, answer: ServedSets) -> bool:
+    served = answer.sets.get(plan.uid)
+    return served is not None and served.version == plan.version and served.is_unbootable
+
+
 def _describe(plan: Plan, problem: BootProblem | None, mislabelled: Container[str]) -> ServedSet:
-    return (
-        ServedSet(plan.version, problem.reason, problem.cause is BootCause.AWAITED)
-        if problem
-        else ServedSet(plan.version, is_mislabelled=plan.name in mislabelled)
+    if problem is None:
+        return ServedSet(plan.version, is_mislabelled=plan.name in mislabelled)
+    return ServedSet(
+        plan.version,
+        problem.reason,
+        is_awaiting=problem.cause is BootCause.AWAITED,
+        is_unbootable=problem.cause is BootCause.UNBOOTABLE,
     )
 
 
@@ -98,6 +109,8 @@ class SetSurvey:
             return []
         found = await asyncio.gather(self.look_here(), *map(self._ask, others))
         answers = dict(zip((members.self_uid, *others), found, strict=True))
+        if (own := members.heads.get(members.self_uid)) and own.witness:
+            del answers[members.self_uid]
         return [count_heads(plan, answers) for plan in plans]
 
     async def _ask(self, uid: str) -> ServedSets:

@@ -14,6 +14,7 @@ class ServedSet(Struct, frozen=True, omit_defaults=True):
     reason: str | None = None
     is_awaiting: bool = False
     is_mislabelled: bool = False
+    is_unbootable: bool = False
 
 
 class ServedSets(Struct, frozen=True):
@@ -32,7 +33,7 @@ class SetHeads(Struct, frozen=True, omit_defaults=True):
     url: str | None
     """That of the script. None if no head that answered has a boot directory."""
     is_refused: bool
-    """Its records allow no set, so to wait does not help."""
+    """Its records allow no set, or a head has found that a file cannot boot, so to wait does not help."""
     in_force: list[str]
     behind: dict[str, str]
     """The other heads, each with the reason."""
@@ -40,6 +41,8 @@ class SetHeads(Struct, frozen=True, omit_defaults=True):
     """Those of them that fetch or verify its files."""
     mislabelled: list[str] = []
     """Those of `in_force` on which an SELinux label may keep the web server from the set."""
+    without_directory: dict[str, str] = {}
+    """The names of the heads that have no boot directory although another head has one, by uid. No witness is there."""
 
 
 SERVED_SETS = Endpoint("GET", "/head/files/boot-sets", ServedSets)

@@ -20,16 +20,20 @@ from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unav
 from agent.base.jobs.exclusion import Claim, Exclusion
 from agent.base.text.advice import Message, Worded, ctl, new_token_command
 from agent.base.text.formatting import format_bytes, rfc3339
+from agent.base.text.forms import normalize_uid
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
 from agent.database.packed_backups import describe_non_backup
 from agent.database.wire import RestorePlan, RestoreResult
+from agent.files.missing_files import MissingFiles
+from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.roots.released_names import ALL_IMAGES, build_restore_releases, is_like_filename
 from agent.images import compat
 from agent.images.references.use_marks import build_mark
 from agent.peers.member_changes import carry_ended
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus
 from agent.records.record import OBJECT_KINDS, Kind, Record
+from agent.records.record_schema import is_uid
 from agent.records.record_store import Put, RecordStore
 from agent.records.wire import Backup
 
@@ -67,6 +71,7 @@ class BackupManager:
         live: LiveConfig,
         clock: Clock,
         on_restore: Callable[[], Awaitable[object]],
+        missing_files: MissingFiles | None = None,
     ) -> None:
         """`on_restore` is awaited after a restore. It updates copies of records in memory."""
         self._disks = disks
@@ -75,6 +80,7 @@ class BackupManager:
         self._live = live
         self._clock = clock
         self._on_restore = on_restore
+        self._missing_files = missing_files
         self._exclusion = Exclusion()
         self._daily_lock = asyncio.Lock()
 
@@ -204,12 +210,26 @@ class BackupManager:
         async with self.exclusive("restore a backup"):
             wanted = await self._read_restorable(name, content)
             ends_tokens = not await self._store.has_intact_cluster()
+        plan = replace(await self._compare(name, wanted), ends_tokens=ends_tokens)
+        try:
+            return replace(plan, missing=await self._find_missing(wanted))
+        except Unavailable as err:  # The restore needs no file store.
+            return replace(plan, store_failure=err.reason)
+
+    async def _find_missing(self, records: Sequence[Record]) -> list[str]:
+        """Return the files of the objects among these records that are not in the store. Raises Unavailable."""
+        if (files := self._missing_files) is None:
+            return []
+        uses = await files.list_uses([record for record in records if record.kind in OBJECT_KINDS])
+        return sorted({file.filename for file in await files.check(uses, for_operator=True) if file.found is None})
+
+    async def _compare(self, name: str, wanted: Sequence[Record]) -> RestorePlan:
         try:
             present = await read_objects(self._store)
         except Unavailable as err:
-            return RestorePlan(name, compare_objects([], wanted).steps, 0, err.reason, ends_tokens=ends_tokens)
+            return RestorePlan(name, compare_objects([], wanted).steps, 0, err.reason)
         comparison = await asyncio.to_thread(compare_objects, present, wanted)
-        return RestorePlan(name, [*comparison.steps, *comparison.removals], comparison.same, ends_tokens=ends_tokens)
+        return RestorePlan(name, [*comparison.steps, *comparison.removals], comparison.same)
 
     async def restore(self, name: str, content: bytes | None = None) -> RestoreResult:
         """Replace the images, boot configurations and repositories with those of a backup.
@@ -303,6 +323,7 @@ class BackupManager:
             releases[:] = build_restore_releases(before, after, name, now)
             return releases
 
+        former_files = await self._list_filenames()
         replaced = await self._store.restore(source, OBJECT_KINDS, build_releases, build_renewal)
         if ends_tokens:
             todo = Message("give each client a new one, such as: {}", new_token_command())
@@ -312,7 +333,9 @@ class BackupManager:
             await self._disks.backup.attempt("unmark the backups", self._directory.forget_overwritten)
         with suppress(AgentError):  # The releases show the restore, too, but they expire.
             await self._store.commit(build_mark(ALL_IMAGES, now))
-        names = sorted(name for put in releases for name in put.body.get("names", ()) if is_like_filename(name))
+        released = [name for put in releases for name in put.body.get("names", ()) if is_like_filename(name)]
+        # The platform's files have names like uids. Any other such name is that of an object.
+        names = sorted(name for name in released if name in former_files or not is_uid(normalize_uid(name)))
         return RestoreResult(
             name,
             replaced.name,
@@ -322,6 +345,15 @@ class BackupManager:
             any(put.body.get("everything") for put in releases),
             ends_tokens=ends_tokens,
         )
+
+    async def _list_filenames(self) -> set[str]:
+        """Return the files in the fields of the present objects. Empty if those cannot be read."""
+        try:
+            objects = await read_objects(self._store)
+        except Unavailable:
+            return set()
+        uses = iter_filename_fields(objects, self._live.config.files.root)
+        return await asyncio.to_thread(lambda: {use.filename for use in uses})
 
     async def _get(self, name: str) -> Backup:
         for backup in await self.list_backups():

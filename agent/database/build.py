@@ -43,7 +43,9 @@ def build_maintenance(runtime: Runtime, core: Core, heads: Heads, files: Files, 
     state = live.config.state.directory
     state_disk = StateDirectory(runtime.disks, state)
     schemas = {Kind.HEAD: HEADS, **images.schemas}
-    backups = BackupManager(runtime.disks, core.records, state / "backups", live, clock, core.registry.load)
+    backups = BackupManager(
+        runtime.disks, core.records, state / "backups", live, clock, core.registry.load, files.service.missing
+    )
     leftovers = LeftoverCleaner(files.service, files.references)
     cleaner = DatabaseCleaner(core.records, leftovers, backups, heads.lock, live, clock, core.is_witness)
     transfer = RecordTransfer(

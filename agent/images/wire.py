@@ -223,6 +223,12 @@ class ListMeta(TypedDict):
     platform_command: NotRequired[str]
 
 
+class ReadMeta(TypedDict):
+    """Of an image: the rollbacks that need it. Of a boot configuration: the image that its rollback needs."""
+
+    rollbacks: NotRequired[list[RollbackNeed]]
+
+
 class FileInStore(Struct, frozen=True):
     """A regular file of this head's store. `path` is absolute."""
 
@@ -258,7 +264,7 @@ class ObjectEndpoints:
         self.list_all = Endpoint("GET", many, dict[str, Fields], meta=ListMeta)
         self.describe = Endpoint("GET", f"{many}/meta", dict[str, dict[str, Any]])
         self.create = Endpoint("POST", many, str, Fields, ChangeMeta)
-        self.read = Endpoint("GET", one, dict[str, Fields])
+        self.read = Endpoint("GET", one, dict[str, Fields], meta=ReadMeta)
         self.patch = Endpoint("PATCH", one, dict[str, Fields], Fields, ChangeMeta)
         self.replace = Endpoint("PUT", one, dict[str, Fields], Fields, ChangeMeta)
         self.delete = Endpoint("DELETE", one, str, meta=ChangeMeta)

@@ -68,8 +68,8 @@ async def test_the_advice_for_a_corrupt_set_repairs_it_without_another_head(tmp_
         assert (await agent.ctl("files", "verify")).returncode == 3
 
         faults = await list_faults()
-        assert faults["boot-file"]["detail"].startswith("nodes still get the faulty boot set of node")
-        assert (boot / "node" / part).read_bytes() == bytes(len(original))
+        assert faults["boot-file"]["detail"].startswith("no complete boot set is active for node")
+        assert os.listdir(boot) == [".sets"]
         assert "files sync" not in json.dumps(faults)
 
         upload = faults["file-damaged"]["todo"].split("`")[1].replace("FILE", str(tmp_path / part))
@@ -117,3 +117,23 @@ def test_the_sandbox_opens_the_directory_unless_the_store_is_the_platforms(tmp_p
     config = load(path, {"CREDENTIALS_DIRECTORY": str(tmp_path)})
     assert config.boot_directory is None
     assert "/srv/boot" not in system_files.render(config)[system_files.SERVICE_DROP_IN]
+
+
+@pytest.mark.parametrize("slip", ["rebuilt in place", "wrong checksum"])
+async def test_a_set_stays_unless_an_upload_itself_is_corrupt(tmp_path, slip):
+    boot = tmp_path / "boot"
+    async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
+        kernel = (agent.store if slip == "rebuilt in place" else tmp_path) / "kernel"
+        kernel.write_bytes(bytes(100))
+        kernel.chmod(0o644)
+        assert (await agent.ctl("bootconfigs", "add", "node", "--kernel", str(kernel), "--wait")).returncode == 0
+        if slip == "rebuilt in place":
+            kernel.write_bytes(bytes(50))
+        else:
+            reference = {"filename": (boot / "node/kernel").readlink().name, "chksum": f"sha1:{'0' * 40}"}
+            await agent.data("PATCH", "/bootconfig/node", {"kernel": reference})
+        assert (await agent.ctl("files", "verify")).returncode == 3
+
+        (boot_set,) = await agent.data("GET", "/bootconfigs/sets")
+        assert list(boot_set["behind"].values()) == ["its kernel is damaged"]
+        assert (boot / "node/kernel").read_bytes() == kernel.read_bytes()

@@ -16,13 +16,15 @@ from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops
-from agent.boot.findings import PATIENCE, check_outcome
+from agent.boot.findings import PATIENCE, boot_checks, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
 from agent.boot.plan import BootCause, BootProblem, is_as_written
+from agent.boot.unbootable import MAX_ISO_PADDING
 from agent.boot.web_access import admit_command
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.lookups import read_local_users
+from agent.config.sections import BootConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.fakes.clock import StillClock
@@ -56,6 +58,7 @@ class Site:
         self.records, self.clock, self.faults, self.asked = Records(), StillClock(), {}, asyncio.Event()
         self.own = set()
         """The files that the head has written itself."""
+        self.is_witness = False
 
     @asynccontextmanager
     async def running(self):
@@ -71,7 +74,9 @@ class Site:
 
         live = LiveConfig(Config(files=FilesConfig(root=self.store)))
         self.disk = disk = BootDisk(DISKS, self.root, live, self.clock)
-        self.keeper = BootKeeper(self.disk, self.records, find_faults, make_readable, lambda: False, live, self.clock)
+        self.keeper = BootKeeper(
+            self.disk, self.records, find_faults, make_readable, lambda: self.is_witness, live, self.clock
+        )
         task = asyncio.create_task(self.keeper.run(Loops(DISKS)))
         try:
             yield self
@@ -464,3 +469,113 @@ async def test_a_disk_that_hangs_ends_the_good_state_and_not_the_search_for_unus
         release.set()
         await hung
     assert await site.problems() == []
+
+
+KERNEL = bytes(0x202) + b"HdrS"
+
+
+def make_squashfs(lacking):
+    return (b"hsqs".ljust(28, b"\0") + b"\4".ljust(12, b"\0") + (100 + lacking).to_bytes(8, "little")).ljust(100, b"\0")
+
+
+def make_iso(lacking):
+    blocks = (17 + lacking // 2048).to_bytes(4, "little")
+    descriptor = (b"\1CD001".ljust(80, b"\0") + blocks).ljust(128, b"\0") + (2048).to_bytes(2, "little")
+    return bytes(16 * 2048) + descriptor.ljust(2048, b"\0")
+
+
+async def roll_out(site, part, content, **fields):
+    """Change to the files with the number 2. One of them is this private upload."""
+    site.own = {f"{part}.2"}
+    (site.store / f"{part}.2").write_bytes(content)
+    (site.store / f"{part}.2").chmod(0o640)
+    if part == "image":
+        await site.records.commit(Put(Kind.IMAGE, "i", {"name": "i", "content": {"filename": "image.2"}}, "i"))
+        fields["image"] = "i"
+    await site.put(2, **fields)
+
+
+@pytest.mark.parametrize(
+    ("part", "content"),
+    [
+        ("image", make_squashfs(lacking=1)),
+        ("image", make_iso(lacking=MAX_ISO_PADDING + 2048)),
+        ("initramfs", make_squashfs(lacking=1)),
+        ("initramfs", KERNEL),
+        ("kernel", b"070701"),
+    ],
+    ids=["squashfs", "iso", "squashfs as initramfs", "kernel as initramfs", "cpio as kernel"],
+)
+async def test_a_new_file_that_cannot_boot_keeps_the_former_set_and_stays_private(site, part, content):
+    await roll_out(site, part, content)
+    assert await site.problems() == [("warning", "boot-file-unbootable")]
+    assert site.served() == ["kernel.1", "initramfs.1"]
+    assert not (site.store / f"{part}.2").stat().st_mode & 0o004
+
+
+@pytest.mark.parametrize(
+    ("part", "content"),
+    [
+        ("image", make_squashfs(lacking=0)),
+        ("image", make_iso(lacking=MAX_ISO_PADDING)),
+        ("image", KERNEL),
+        ("image", b"070701"),
+        ("kernel", b"\x1f\x8b\x08"),
+    ],
+    ids=["squashfs", "iso without padding", "kernel as image", "cpio as image", "gzip as kernel"],
+)
+async def test_a_doubt_holds_back_no_set(site, part, content):
+    await roll_out(site, part, content)
+    assert await site.problems() == []
+    assert (site.link / part).read_bytes() == content
+
+
+async def test_a_file_that_nodes_already_get_holds_back_no_other_change(site):
+    (site.store / "kernel.1").write_bytes(b"070701")
+    await site.put(1, cmdline="quiet")
+    assert await site.problems() == []
+    assert "quiet" in (site.link / "boot.ipxe").read_text()
+
+
+async def test_only_the_active_sets_with_a_corrupt_upload_are_withdrawn_until_its_repair(site):
+    await site.put(3, "other")
+    await site.put(2)
+    site.faults = {"kernel.2": replace(DAMAGED, is_corrupt=True)}
+    assert await site.problems() == [("warning", "boot-file")]
+    assert site.served() == ["kernel.1", "initramfs.1"]
+
+    site.faults["initramfs.1"] = replace(DAMAGED, is_corrupt=True)
+    assert await site.problems() == [("failed", "boot-file")]
+    assert sorted(os.listdir(site.root)) == [".sets", "other"]
+
+    site.faults = {}
+    assert await site.problems() == []
+    assert site.served() == ["kernel.2", "initramfs.2"]
+
+
+async def check_as_witness(site):
+    site.is_witness = True
+    (check,) = boot_checks(site.keeper, LiveConfig(Config(boot=BootConfig(directory=site.root))))
+    return [finding.level for finding in (await check.run()).findings]
+
+
+async def test_a_witness_withdraws_its_sets_and_removes_only_its_own_files(site):
+    (notes := site.link.resolve() / "notes").write_text("mine")
+    assert await check_as_witness(site) == ["ok"]
+    assert os.listdir(site.root) == [".sets"]
+    site.clock.move(MIN_AGE)
+    assert await check_as_witness(site) == ["ok"]
+
+    notes.unlink()
+    await check_as_witness(site)
+    site.clock.move(MIN_AGE)
+    await check_as_witness(site)
+    assert os.listdir(site.root / ".sets") == []
+
+
+async def test_a_witness_needs_no_directory_but_reports_one_that_it_cannot_read(site):
+    shutil.rmtree(site.root)
+    assert await check_as_witness(site) == ["ok"]
+    assert not site.root.exists()
+    site.root.touch()
+    assert await check_as_witness(site) == ["failed"]

@@ -3,6 +3,7 @@
 import gzip
 import json
 import os
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -72,7 +73,9 @@ async def she(tmp_path):
 
 
 async def test_swapped_files_are_a_warning_and_a_finding_until_the_rollback(booting, tmp_path):
-    output = await booting.run("bootconfigs set compute --kernel ./initrd --initramfs ./vmlinuz --wait")
+    output = await booting.run("bootconfigs set compute --kernel ./initrd --initramfs ./vmlinuz --wait", status=1)
+    assert "does not serve the current version of compute: its kernel is a cpio archive" in output
+    assert (tmp_path / "boot/compute/kernel").read_bytes() == (booting.head.directory / "vmlinuz").read_bytes()
     assert "the kernel of boot configuration compute is a file of the kind cpio" in output
     assert "the initramfs of boot configuration compute is a kernel" in output
     assert "To roll back: cw-headctl" in output
@@ -233,3 +236,26 @@ async def test_an_error_page_as_the_booted_image_is_a_warning_and_a_finding(she)
         assert "is a web page" in await she.run("images set one --content ./page"), page
     assert detect_kind_of(b'{"errors":[{"code":"UNAUTHORIZED"}]}') == "web page"  # An upload of JSON is refused.
     assert "file-of-wrong-kind" in await she.causes()
+
+
+async def test_show_and_rm_name_the_image_that_a_rollback_needs(she):
+    assert "rollback" not in await she.run("bootconfigs show compute")
+    await she.change_all()
+    assert re.search(r"(?m)^rollback_image +one \(", await she.run("bootconfigs show compute"))
+    assert "rollback" not in await she.run("images rm two --force --dry-run")
+    assert "A rollback of boot configuration compute needs the image one." in await she.run("images rm one --dry-run")
+    assert "needs the image one, and fails now" in await she.run("images rm one --yes")
+    assert re.search(r"(?m)^rollback_image +deleted \(", await she.run("bootconfigs show compute"))
+
+
+async def test_rm_prints_the_values_of_a_boot_configuration(she):
+    before = await she.show()
+    output = await she.run("bootconfigs rm compute --yes")
+    printed = dict(re.findall(r"(?m)^  (\w+) +(.*)$", output))
+    assert printed == {
+        "kernel": before["kernel"]["filename"],
+        "initramfs": before["initramfs"]["filename"],
+        "cmdline": "a",
+        "image": f"one ({before['image']})",
+        "boot_style": "rwram",
+    }

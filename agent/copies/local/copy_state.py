@@ -14,7 +14,7 @@ from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.files.file_entries import format_timestamp
-from agent.files.upload_names import is_upload_name
+from agent.files.upload_names import digits_in_name, is_upload_name
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
@@ -149,6 +149,15 @@ class Copy(Struct, frozen=True):
     def is_whole(self) -> bool:
         """Whether it counts as a good copy."""
         return self.state in (CopyState.INTACT, CopyState.UNCHECKED)
+
+    @property
+    def is_corrupt_upload(self) -> bool:
+        """Whether it is a damaged upload. If it still has the checksum in its name, only a record is wrong."""
+        digits = digits_in_name(self.filename)
+        if self.state is not CopyState.DAMAGED or digits is None:
+            return False
+        checksums = self.reading.checksums.values() if self.reading else ()
+        return not any(checksum.digits.startswith(digits) for checksum in checksums)
 
     @property
     def checksum(self) -> Checksum | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.images.validation.change_reporter import CHANGES
 from agent.records.record_schema import RecordSchema
 from agent.web.request.audit import Audit
 
@@ -19,4 +20,4 @@ def describe_creation(schema: RecordSchema) -> Audit:
 
 def describe_change(schema: RecordSchema) -> Audit:
     """Return the words for a route that changes the fields of an object."""
-    return Audit("change", "changed", f"{name_object(schema)}<: {{fields:all}}>")
+    return Audit("change", "changed", f"{name_object(schema)}{CHANGES}")

@@ -18,16 +18,16 @@ from agent.records.record_schema import Body
 from agent.records.record_store import Put, RecordStore
 
 
-def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:
-    """Return the record collection of each kind of object."""
-    related_writes = partial(_list_related_writes, store)
+def object_records(store: RecordStore, *, for_rollbacks: bool = False) -> Mapping[Kind, RecordCollection]:
+    """Return the record collection of each kind of object. `for_rollbacks` marks each change as a rollback."""
+    related_writes = partial(_list_related_writes, store, is_rollback=for_rollbacks)
     return {
         schema.kind: RecordCollection(store, schema, implied=build_change_traces, related_writes=related_writes)
         for schema in SCHEMAS
     }
 
 
-async def _list_related_writes(store: RecordStore, before: Record, after: Body) -> list[Put]:
+async def _list_related_writes(store: RecordStore, before: Record, after: Body, *, is_rollback: bool) -> list[Put]:
     """Return the writes that keep links valid after a rename, and the rollback point of a boot configuration."""
     writes: list[Put] = []
     if after.get("name") != before.name:
@@ -36,7 +36,7 @@ async def _list_related_writes(store: RecordStore, before: Record, after: Body) 
     image = None
     if isinstance(image_key, str):
         image = await find_record(store, Kind.IMAGE, image_key)
-    writes += build_point(before, after, image, datetime.now(UTC))
+    writes += build_point(before, after, image, datetime.now(UTC), is_rollback=is_rollback)
     return writes
 
 

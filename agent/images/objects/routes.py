@@ -15,12 +15,15 @@ from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.unused.file_service import FileService
 from agent.images.objects.audits import describe_change, describe_creation, name_object
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.rollback.needs import list_image_needs
 from agent.images.validation.change_reporter import ChangeReporter
+from agent.images.validation.change_warnings import warn_about_rollback
 from agent.images.validation.registrations import RegistrationChecker
 from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
+from agent.records.record_store import RecordStore
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Handler, Route, RouteAccess
@@ -29,6 +32,7 @@ from agent.web.router import Handler, Route, RouteAccess
 def _routes_of_kind(
     schema: RecordSchema,
     permission: str,
+    store: RecordStore,
     objects: Mapping[Kind, RecordCollection],
     reporter: ChangeReporter,
     registrations: RegistrationChecker | None,
@@ -107,7 +111,9 @@ def _routes_of_kind(
         has_etag=True,
     )
     async def read_one(request: RequestContext) -> Result:
-        return record_result(await objects[schema.kind].get(request.path_param("uid")))
+        record = await objects[schema.kind].get(request.path_param("uid"))
+        needs = await list_image_needs(store, record)
+        return record_result(record, {"rollbacks": needs} if needs else None)
 
     @Route(
         endpoints.patch.described_as(data=by_uid, body=schema.patch_body_type),
@@ -141,7 +147,9 @@ def _routes_of_kind(
     )
     async def delete(request: RequestContext) -> Result:
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
-        return Result(record.uid, meta=await reporter.describe(request, record, None))
+        needs = await list_image_needs(store, record) if record.kind is Kind.IMAGE else []
+        warnings = [warn_about_rollback(record, need) for need in needs]
+        return Result(record.uid, meta=await reporter.describe(request, record, None, warnings))
 
     bound = (route.bind() for route in (list_all, create, describe, read_one, patch, replace, delete))
     return [
@@ -167,6 +175,7 @@ async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig,
 
 def routes(
     disks: Disks,
+    store: RecordStore,
     objects: Mapping[Kind, RecordCollection],
     files: FileService,
     registrations: RegistrationChecker | None,
@@ -175,7 +184,7 @@ def routes(
     """Return the routes of all kinds."""
     reporter = ChangeReporter(disks, objects, files, live)
     return [
-        *_routes_of_kind(IMAGES, "Images", objects, reporter, registrations, live),
-        *_routes_of_kind(BOOTCONFIGS, "BootConfigs", objects, reporter, registrations, live),
-        *_routes_of_kind(REPOS, "Repos", objects, reporter, registrations, live),
+        *_routes_of_kind(IMAGES, "Images", store, objects, reporter, registrations, live),
+        *_routes_of_kind(BOOTCONFIGS, "BootConfigs", store, objects, reporter, registrations, live),
+        *_routes_of_kind(REPOS, "Repos", store, objects, reporter, registrations, live),
     ]

@@ -32,6 +32,8 @@ class RollbackPoint(Struct, frozen=True):
     content: dict[str, Any] | None
     successor: str
     """The digest of the values that replaced them. A head of an earlier release changes those without a new point."""
+    is_rollback: bool = False
+    """That change was a rollback."""
 
 
 def list_changed(before: Body, after: Body) -> list[str]:
@@ -59,13 +61,15 @@ def _identify(value: Any) -> object:
     return value or None
 
 
-def build_point(before: Record, after: Body, image: Record | None, now: datetime) -> list[Put]:
+def build_point(
+    before: Record, after: Body, image: Record | None, now: datetime, *, is_rollback: bool = False
+) -> list[Put]:
     """Return the point for a change, if it needs one. `image` is the one that `before` names."""
     if before.kind is not Kind.BOOTCONFIG or not list_changed(before.body, after):
         return []
     fields = {field: before.body.get(field) for field in BOOT_FIELDS}
     content = image.body.get("content") if image else None
-    point = RollbackPoint(fields, content, compute_digest(after))
+    point = RollbackPoint(fields, content, compute_digest(after), is_rollback)
     mark = ReleasedNames(now, USE, Kind.BOOTCONFIG, before.uid)
     body = msgspec.to_builtins(mark) | {"rollback": msgspec.to_builtins(point)}
     return [Put(Kind.RELEASE, point_uid(before.uid), body)]
@@ -74,8 +78,11 @@ def build_point(before: Record, after: Body, image: Record | None, now: datetime
 async def read_point(store: RecordStore, bootconfig: str) -> RollbackPoint | None:
     """Return the point of the boot configuration with this uid. Raises Unavailable."""
     record = await store.get(Kind.RELEASE, point_uid(bootconfig))
-    if record is None:
-        return None
+    return parse_point(record) if record else None
+
+
+def parse_point(record: Record) -> RollbackPoint | None:
+    """Return the point in a record of `Kind.RELEASE`, if it has one."""
     return msgspec.convert(record.body.get("rollback"), RollbackPoint | None)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from agent.base.errors import InvalidValue
 from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.service import RollbackService
+from agent.images.validation.change_reporter import CHANGES
 from agent.images.validation.file_fields import check_filename
 from agent.images.wire import FIND_FILE, ROLL_BACK, Rollback
 from agent.web.request.audit import Audit
@@ -18,7 +19,7 @@ from agent.web.router import Route, RouteAccess
     "BootConfigsWrite",
     flags=("dry_run",),
     has_etag=True,
-    audit=Audit("roll back", "rolled back", "the boot configuration <{name}|{object}><: {fields:all}>"),
+    audit=Audit("roll back", "rolled back", f"the boot configuration <{{name}}|{{object}}>{CHANGES}"),
 )
 async def roll_back(request: RequestContext, rollbacks: RollbackService) -> Result[Rollback]:
     """Roll back the last change of a boot configuration's kernel, initramfs, image and cmdline."""

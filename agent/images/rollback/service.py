@@ -21,20 +21,25 @@ from agent.records.record_schema import Body
 from agent.records.record_store import RecordStore
 from agent.web.request.context import RequestContext, Result
 
+_UNDOES_ROLLBACK = "the last change was a rollback too, and this one undoes it. Rollbacks go back only one step."
+
 
 class RollbackService:
-    """Rolls back boot configurations. A rollback is an ordinary change, so a second one undoes it."""
+    """Rolls back boot configurations. A rollback is an ordinary change, so a second one undoes it.
+
+    `bootconfigs` marks each of its changes as a rollback.
+    """
 
     def __init__(
         self,
         store: RecordStore,
-        objects: Mapping[Kind, RecordCollection],
+        bootconfigs: RecordCollection,
         files: FileService,
         former: FormerFileFinder,
         reporter: ChangeReporter,
     ) -> None:
         self._store = store
-        self._objects = objects
+        self._bootconfigs = bootconfigs
         self._files = files
         self._former = former
         self._reporter = reporter
@@ -44,8 +49,7 @@ class RollbackService:
 
         Raises Conflict, and changes nothing, unless nodes can boot exactly what they booted before.
         """
-        bootconfigs = self._objects[Kind.BOOTCONFIG]
-        before = await bootconfigs.get_at_revision(request.path_param("uid"), request.if_match)
+        before = await self._bootconfigs.get_at_revision(request.path_param("uid"), request.if_match)
         request.audit_fields["object"] = before.uid
         point = await self._read_point(before)
         changed = list_changed(before.body, point.fields)
@@ -59,8 +63,9 @@ class RollbackService:
         kernels = [before.body.get("kernel"), point.fields["kernel"]] if "kernel" in changed else []
         releases = await self._read_releases([kernel["filename"] for kernel in kernels if kernel], slots)
         result = Rollback(before.uid, label(before), former_values, list(trashed), releases)
+        warnings = [_UNDOES_ROLLBACK] if point.is_rollback else []
         if request.flag("dry_run"):
-            return Result(result, revision=before.revision)
+            return Result(result, revision=before.revision, meta={"warnings": warnings} if warnings else None)
 
         # Leave the trash alone if the record cannot be written.
         if problem := self._store.problem:
@@ -70,8 +75,8 @@ class RollbackService:
             _, kept = await self._files.trash.restore([filename], slot, FileEventCause.ROLLBACK)
             if kept:
                 raise _refuse(before, f"{filename} cannot leave the trash: {kept[0].reason}", "file-gone")
-        after = await bootconfigs.patch(before.uid, result.fields, before.revision)
-        meta = await self._reporter.describe(request, before, after)
+        after = await self._bootconfigs.patch(before.uid, result.fields, before.revision)
+        meta = await self._reporter.describe(request, before, after, warnings)
         return Result(result, revision=after.revision, meta=meta)
 
     async def _read_releases(self, kernels: Sequence[str], slots: Mapping[str, str | None]) -> dict[str, str]:

@@ -12,7 +12,7 @@ from agent.base.disks.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.base.text.advice import Message
 from agent.config import LiveConfig
-from agent.files.objects.links import iter_links
+from agent.files.objects.links import iter_links, label
 from agent.files.unused.file_service import FileService
 from agent.images.references.links import iter_image_links
 from agent.images.validation.change_warnings import (
@@ -25,6 +25,9 @@ from agent.images.validation.file_roles import FileHeader, FileRole, iter_roles,
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.web.request.context import RequestContext
+
+CHANGES = "<: {fields:all}><; the image was {old_image}, and is now {new_image}>"
+"""The template with which an audit line says what has changed in an object."""
 
 
 class ChangeReporter:
@@ -49,6 +52,9 @@ class ChangeReporter:
         `earlier_warnings` are those of the checks before the commit. The audit line gets the object's name.
         """
         request.audit_fields |= _audit_fields(before, after)
+        if before and after and before.body.get("image") != after.body.get("image"):
+            request.audit_fields["old_image"] = await self._name_image(before)
+            request.audit_fields["new_image"] = await self._name_image(after)
         warnings = list(earlier_warnings)
         try:
             related = await self._read_related(before, after)
@@ -74,6 +80,15 @@ class ChangeReporter:
         if not warnings:
             return None
         return {"warnings": warnings}
+
+    async def _name_image(self, bootconfig: Record) -> str:
+        """Return the name of the image of a boot configuration, or its uid if the name is not known."""
+        uid = bootconfig.body.get("image")
+        if not uid:
+            return "none"
+        with suppress(NotFound, Unavailable):
+            return label(await self._objects[Kind.IMAGE].get(uid))
+        return str(uid)
 
     async def _check_header(self, root: Path, role: FileRole) -> list[str]:
         """Return warnings if the file is of the wrong kind for its field, or is truncated."""

@@ -19,7 +19,7 @@ from agent.base.text.forms import normalize_uid
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links, label, targets_of
 from agent.files.upload_names import contradicts_name
-from agent.files.wire import FileReferrer, MissingFile
+from agent.files.wire import FileReferrer, MissingFile, RollbackNeed
 from agent.images.references.links import parent_of
 from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Kind, Record
@@ -94,6 +94,11 @@ def new_files(before: Record | None, after: Record, root: Path) -> list[FileRefe
 def warn_about_file(file: MissingFile) -> str:
     """Return the warning about one of the `new_files` that is not usable."""
     return f"{file.filename} {file.problem}."
+
+
+def warn_about_rollback(image: Record, need: RollbackNeed) -> str:
+    """Return the warning about a deleted image that a rollback needs."""
+    return f"a rollback of boot configuration {need.name} needs the image {label(image)}, and fails now."
 
 
 def _warn_about_links(after: Record, changed: dict[str, Any], related: RelatedObjects) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""The line of a successful request to change something. It names objects and fields, and never a value.
+"""The line of a successful request to change something. It names objects and fields, and no other value.
 
 The line says that something was done only if the handler has done it: see `RequestContext.record_outcome`.
 """

@@ -262,3 +262,16 @@ async def test_a_prune_that_must_wait_is_audited_without_a_warning(site, records
         await prune_now(200)
     (line,) = (line for line in lines if line["event"] == "Request refused")
     assert (line["log_level"], line["code"], line["audit"]) == ("info", "busy", 1)
+
+
+async def test_the_journal_has_the_undo_before_the_first_image_goes(site: ImageSite, records: InterleavedStore) -> None:
+    advice: list[str] = []
+
+    async def read_journal() -> None:
+        advice.extend(str(line["todo"]) for line in lines if line["event"] == "Prune started")
+
+    records.race("before commit", Kind.IMAGE, read_journal)
+    with log_lines() as lines:
+        result = await prune(make_pruner(site))
+    assert len(advice) == 1
+    assert f"cw-headctl images restore {result.prune}" in advice[0]

@@ -13,11 +13,14 @@ from agent.base.errors import Unavailable
 from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.points import read_point
 from agent.images.wire import FileReference
+from agent.log.facts import sanitize_facts
+from agent.log.sentence import format_message
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.agents.image_site import BLOCK, DAY, ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.peers import MemoryPeers, answers
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 __all__ = ["records"]
@@ -212,3 +215,42 @@ async def test_the_trash_is_listed_without_the_database(site, records):
     await trash_kernel(site)
     records.race("after get", Kind.RELEASE, fail)
     assert await find_needs(site, "GET", "/head/files/trash") == []
+
+
+async def warns_of_undo(site: ImageSite, path: str) -> bool:
+    envelope = await site.answer("POST", path)
+    return any("undoes it" in warning for warning in envelope.get("meta", {}).get("warnings", ()))
+
+
+async def test_only_a_rollback_of_a_rollback_warns_that_it_undoes_it(site: ImageSite) -> None:
+    assert not await warns_of_undo(site, ROLLBACK)
+    await site.data("PATCH", "/bootconfig/boot", {"description": "no change of what nodes boot"})
+    assert await warns_of_undo(site, f"{ROLLBACK}?dry_run=1")
+    assert await warns_of_undo(site, ROLLBACK)
+    for cmdline in ("debug", ""):
+        await site.data("PATCH", "/bootconfig/boot", {"cmdline": cmdline})
+    assert not await warns_of_undo(site, ROLLBACK)
+
+
+async def test_an_image_is_needed_only_while_its_boot_configuration_can_go_back_to_it(site: ImageSite) -> None:
+    await site.add_image("unrelated")
+    assert "meta" not in await site.answer("GET", "/image/unrelated")
+    for path in ("/image/old", "/bootconfig/boot"):
+        assert await find_needs(site, "GET", path) == [("boot", "image", None)]
+    await site.data("DELETE", "/bootconfig/boot")
+    assert "meta" not in await site.answer("DELETE", "/image/old")
+
+
+async def test_the_audit_line_has_the_old_and_the_new_image(site: ImageSite) -> None:
+    await site.add_image("new")
+    with log_lines() as lines:
+        await site.data("POST", ROLLBACK)
+        await site.data("PATCH", "/bootconfig/boot", {"image": "new"})
+        await site.data("PATCH", "/bootconfig/boot", {"cmdline": "secret"})
+    changes = [line for line in lines if line.get("changed")]
+    sentences = [format_message("", [line["wording"].template], sanitize_facts(line)) for line in changes]
+    assert [sentence.partition(" boot: ")[2] for sentence in sentences] == [
+        "image, kernel; the image was none, and is now old",
+        "image; the image was old, and is now new",
+        "cmdline",
+    ]

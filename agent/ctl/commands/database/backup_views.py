@@ -61,6 +61,11 @@ def restore_plan(plan: RestorePlan) -> Iterator[Block]:
         yield f"These are the objects of the backup. The current ones are unknown: {plan.unreadable}"
     else:
         yield f"{_count_changes(plan.steps, 'add', 'change', 'remove')}, {plan.same} the same."
+    if plan.missing:
+        names = join_some(plan.missing, _MAX_FILENAMES)
+        yield f"Warning: the backup refers to files that are not in this head's store: {names}"
+    if plan.store_failure:
+        yield f"Warning: it is not known whether this head has the files of the backup: {plan.store_failure}"
     if plan.ends_tokens:
         yield "The revocations of the current database cannot be read, so the restore ends all earlier tokens."
 

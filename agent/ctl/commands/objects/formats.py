@@ -48,6 +48,12 @@ def _describe_head(boot_set: SetHeads, uid: str) -> Message:
     return Message("{} does not serve the current version of {}: {}.", *values)
 
 
+def describe_without_directory(sets: Iterable[SetHeads]) -> list[str]:
+    """Return one sentence for each head that serves none of the sets, because it has no boot directory."""
+    names = {uid: name for boot_set in sets for uid, name in boot_set.without_directory.items()}
+    return [f"{name} has no boot directory, so it serves nothing." for name in sorted(names.values())]
+
+
 def describe_mislabelled(sets: Iterable[SetHeads]) -> list[Message]:
     """Return a warning for each head on which one of the sets has a wrong SELinux label."""
     return [

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
@@ -27,7 +27,8 @@ def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> 
     """Return the object with this name or uid. Raises CliError."""
     if not key:
         raise CliError(f"cannot {doing.strip()}: the name of the {kind.noun} is empty", ExitStatus.USAGE)
-    return ReceivedObject.of_answer(kind, request(agent, kind.endpoints.read.at(key), doing=doing))
+    reply = request(agent, kind.endpoints.read.at(key), doing=doing)
+    return structs.replace(ReceivedObject.of_answer(kind, reply), rollbacks=reply.meta.get("rollbacks", ()))
 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> ObjectList:

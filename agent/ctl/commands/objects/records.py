@@ -11,6 +11,7 @@ from msgspec import Struct
 from agent.base.text.advice import Message, Text, ctl
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.display.errors import CliError
+from agent.files.wire import RollbackNeed
 from agent.images.wire import ChangeMeta, Fields, ObjectEndpoints
 
 
@@ -61,6 +62,8 @@ class ReceivedObject(Struct, frozen=True):
     fields: Fields
     """The undecoded record with its `uid`. `show` and --json also pass on the fields that they do not know."""
     etag: str | None = None
+    rollbacks: Sequence[RollbackNeed] = ()
+    """As in `ReadMeta`. Only an object that was read by itself has them."""
 
     @classmethod
     def of_answer(cls, kind: ObjectKind, reply: ApiResponse[dict[str, Fields], Any]) -> ReceivedObject:
@@ -97,6 +100,11 @@ class ReceivedObject(Struct, frozen=True):
     def image_uid(self) -> str | None:
         """The image of a boot configuration. That image may have been deleted."""
         return self.fields.get("image")
+
+    @property
+    def rollback_image_uid(self) -> str | None:
+        """The image that the rollback of a boot configuration needs. That image may have been deleted."""
+        return next((need.image for need in self.rollbacks if need.uid == self.uid), None)
 
     @property
     def parent(self) -> str | None:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects import views
 from agent.ctl.commands.objects.local_copies import LocalCopies
-from agent.ctl.commands.objects.lookup import find_bootconfigs, get_object
-from agent.ctl.commands.objects.records import BOOTCONFIG, ObjectKind, ReceivedObject, read_warnings
+from agent.ctl.commands.objects.lookup import find_bootconfigs, get_object, list_names
+from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ObjectKind, ReceivedObject, read_warnings
 from agent.ctl.commands.objects.results import PlannedRemoval, Removal, RemovedObject
 from agent.ctl.commands.objects.rollout.boot_sets import find_set
 from agent.ctl.commands.shared.options import Arguments
@@ -32,7 +32,9 @@ def remove_objects(arguments: Arguments) -> AnyResult:
     arguments.display.confirm(f"remove {', '.join(stored.label for stored in objects)}", plan)
     # Check all again before the first removal: the operator may have taken hours to confirm.
     unbooted = [stored for stored in objects if not _check_not_booted(arguments, stored)]
-    removal = Removal(_delete(arguments.agent, objects), may_free_space=any(stored.files for stored in unbooted))
+    image_names = list_names(arguments.agent, IMAGE) if any(stored.image_uid for stored in objects) else {}
+    deleted = _delete(arguments.agent, objects, image_names)
+    removal = Removal(deleted, image_names, may_free_space=any(stored.files for stored in unbooted))
     entries = [removed.stored.to_json(removed.warnings) for removed in removal.objects]
     return Result(removal, views.removal_done, json=_to_json(arguments, entries), changed=True)
 
@@ -57,7 +59,9 @@ def _check_not_booted(arguments: Arguments, stored: ReceivedObject) -> list[str]
     return names
 
 
-def _delete(agent: AgentEndpoint, objects: Sequence[ReceivedObject]) -> list[RemovedObject]:
+def _delete(
+    agent: AgentEndpoint, objects: Sequence[ReceivedObject], image_names: Mapping[str, str]
+) -> list[RemovedObject]:
     """Delete the objects in turn. If one fails, name those that are gone on standard error, and raise CliError."""
     removed: list[RemovedObject] = []
     try:
@@ -67,7 +71,7 @@ def _delete(agent: AgentEndpoint, objects: Sequence[ReceivedObject]) -> list[Rem
                 reply = request(agent, endpoint, doing=f"remove {stored.label}", if_match=stored.etag)
                 removed.append(RemovedObject(stored, read_warnings(reply)))
     except (CliError, KeyboardInterrupt):
-        eprint_result(Result(Removal(removed), views.removal_done, json=None))
+        eprint_result(Result(Removal(removed, image_names), views.removal_done, json=None))
         raise
     return removed
 

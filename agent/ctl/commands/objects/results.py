@@ -108,4 +108,6 @@ class Removal(Struct, frozen=True):
     """What `rm` has done."""
 
     objects: Sequence[RemovedObject]
+    image_names: Mapping[str, str]
+    """By uid."""
     may_free_space: bool = False

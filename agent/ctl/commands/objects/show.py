@@ -25,7 +25,7 @@ def show_object(arguments: Arguments) -> Result[ObjectDetails]:
     files = copies.add_sizes(stored)
     boot_set = find_set(agent, stored)
     image_names = {}
-    if stored.image_uid or stored.parent:
+    if stored.image_uid or stored.rollback_image_uid or stored.parent:
         image_names = list_names(agent, IMAGE)
     details = ObjectDetails(
         stored=stored,
@@ -41,5 +41,7 @@ def show_object(arguments: Arguments) -> Result[ObjectDetails]:
 def _to_json(details: ObjectDetails) -> Fields:
     if details.stored.kind is BOOTCONFIG:
         release = {"kernel_release": details.kernel_release} if details.kernel_release else {}
-        return to_json_with_set(details.stored, details.boot_set) | release
+        needed = details.stored.rollback_image_uid
+        rollback = {"rollback_image": needed} if needed else {}
+        return to_json_with_set(details.stored, details.boot_set) | release | rollback
     return {**details.stored.fields, "booted_by": details.booted_by}

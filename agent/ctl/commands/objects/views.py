@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from agent.base.text.advice import Message, ctl, operands
@@ -10,12 +10,13 @@ from agent.base.text.formatting import format_bytes
 from agent.ctl.commands.objects.formats import (
     describe_behind,
     describe_mislabelled,
+    describe_without_directory,
     format_in_force,
     format_size,
     format_warnings,
     recorded_time,
 )
-from agent.ctl.commands.objects.records import RecordedFile
+from agent.ctl.commands.objects.records import BOOTCONFIG, IMAGE, ReceivedObject, RecordedFile
 from agent.ctl.commands.objects.results import (
     ChangeOutcome,
     CopyCount,
@@ -25,6 +26,7 @@ from agent.ctl.commands.objects.results import (
     Removal,
     Rollout,
 )
+from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.display.blocks import Block, Labelled, Variant, Verbatim
 from agent.ctl.display.formats import format_count
 from agent.images.wire import Fields
@@ -60,6 +62,7 @@ def object_details(details: ObjectDetails) -> Iterator[Block]:
                 yield Verbatim(label + text)
     if details.boot_set:
         yield from describe_behind([details.boot_set])
+        yield from describe_without_directory([details.boot_set])
         yield from format_warnings(describe_mislabelled([details.boot_set]))
 
 
@@ -70,8 +73,14 @@ def _collect_fields(details: ObjectDetails) -> Fields:
     if details.boot_set:
         fields.update(url=details.boot_set.url, in_force=format_in_force(details.boot_set))
     if uid := details.stored.image_uid:
-        fields.update(image=f"{details.image_names.get(uid, 'deleted')} ({uid})")
+        fields.update(image=_format_image(uid, details.image_names))
+    if uid := details.stored.rollback_image_uid:
+        fields.update(rollback_image=_format_image(uid, details.image_names))
     return fields
+
+
+def _format_image(uid: str, names: Mapping[str, str]) -> str:
+    return f"{names.get(uid, 'deleted')} ({uid})"
 
 
 def _format_field(name: str, value: Any) -> Iterator[tuple[str, str]]:
@@ -149,6 +158,7 @@ def finished_rollout(rollout: Rollout) -> Iterator[Block]:
             yield f"1 head now serves {boot_set.name}."
         elif boot_set.in_force:
             yield f"{len(boot_set.in_force)} heads now serve {boot_set.name}."
+    yield from describe_without_directory(rollout.boot_sets)
 
 
 def removal_plan(plans: Sequence[PlannedRemoval]) -> Iterator[Block]:
@@ -161,12 +171,29 @@ def removal_plan(plans: Sequence[PlannedRemoval]) -> Iterator[Block]:
             yield f"Warning: nodes that ask for {plan.boot_set.url} get nothing afterwards."
         for name in plan.booted_by:
             yield f"Warning: boot configuration {name} boots it."
+        if plan.stored.kind is IMAGE:
+            names = {plan.stored.uid: plan.stored.name}
+            yield from format_rollback_needs(plan.stored.rollbacks, "After the removal it fails.", names)
 
 
 def removal_done(removal: Removal) -> Iterator[Block]:
     """Render what `rm` has removed."""
     for removed in removal.objects:
         yield f"Removed {removed.stored.label}."
+        if removed.stored.kind is BOOTCONFIG:
+            yield from _list_settings(removed.stored, removal.image_names)
         yield from format_warnings(removed.warnings)
     if removal.may_free_space:
         yield Message("To see when the space can be freed: {}", ctl("files", "unused"))
+
+
+def _list_settings(bootconfig: ReceivedObject, image_names: Mapping[str, str]) -> Iterator[Block]:
+    """Render the values with which a boot configuration can be added again."""
+    fields = {name: value for name, value in bootconfig.fields.items() if value and name not in ("uid", "name")}
+    fields |= {name: file.filename for name, file in bootconfig.files.items()}
+    if uid := bootconfig.image_uid:
+        fields.update(image=_format_image(uid, image_names))
+    rows = [row for name, value in fields.items() for row in _format_field(name, value)]
+    width = max((len(name) for name, _ in rows), default=0)
+    for name, text in rows:
+        yield Verbatim(f"  {name:<{width}}  {text}")

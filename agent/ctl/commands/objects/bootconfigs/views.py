@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.ctl.commands.objects.bootconfigs.results import BootconfigList, BootconfigRollback, BootconfigSummary
-from agent.ctl.commands.objects.formats import format_in_force, format_list_footer, format_size, format_warnings
+from agent.ctl.commands.objects.formats import (
+    describe_without_directory,
+    format_in_force,
+    format_list_footer,
+    format_size,
+    format_warnings,
+)
 from agent.ctl.commands.objects.records import BOOTCONFIG, ReceivedObject, RecordedFile
 from agent.ctl.commands.objects.views import finished_rollout
 from agent.ctl.display.blocks import Block, Column, Extra, Table, Verbatim
@@ -17,6 +23,7 @@ def bootconfig_list(listed: BootconfigList) -> Iterator[Block]:
     if listed.boot_sets:
         columns.append("in force")
     yield Table(columns, [_make_row(bootconfig, listed) for bootconfig in listed.bootconfigs])
+    yield from describe_without_directory(listed.boot_sets.values())
     yield from format_list_footer(BOOTCONFIG, listed.platform_command, is_empty=not listed.bootconfigs)
 
 
