@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import threading
 from contextlib import asynccontextmanager, suppress
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -20,13 +21,17 @@ from agent.boot.findings import PATIENCE, boot_checks, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
 from agent.boot.plan import BootCause, BootProblem, is_as_written
+from agent.boot.survey import SetSurvey
 from agent.boot.unbootable import MAX_ISO_PADDING
 from agent.boot.web_access import admit_command
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.lookups import read_local_users
 from agent.config.sections import BootConfig
+from agent.ctl.commands.objects.bootconfigs.results import BootconfigList
+from agent.ctl.commands.objects.bootconfigs.views import bootconfig_list
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
+from agent.tls.cluster_members import Head
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
@@ -579,3 +584,21 @@ async def test_a_witness_needs_no_directory_but_reports_one_that_it_cannot_read(
     assert not site.root.exists()
     site.root.touch()
     assert await check_as_witness(site) == ["failed"]
+
+
+@pytest.mark.parametrize("is_witness", [False, True])
+async def test_a_head_without_a_directory_names_itself_unless_it_is_a_witness(site, is_witness):
+    async def answer(*_, **__):
+        return SimpleNamespace(status=200, data={"url": "http://other/boot"})
+
+    heads = {"own": Head("key", witness=is_witness), "other": Head("key", version="1")}
+    members = SimpleNamespace(self_uid="own", heads=heads)
+    view = SimpleNamespace(statuses={})
+    peers = SimpleNamespace(request=answer)
+    survey = SetSurvey(None, site.records, lambda: members, lambda: view, peers, LiveConfig(Config()))
+
+    (boot_set,) = await survey.survey()
+
+    assert list(boot_set.without_directory) == ([] if is_witness else ["own"])
+    listed = BootconfigList([], {}, {boot_set.uid: boot_set}, None)
+    assert ("own has no boot directory, so it serves nothing." in bootconfig_list(listed)) is not is_witness

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, NamedTuple
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from agent.base.checksums import Checksum
+from agent.base.checksums import DEFAULT_ALGORITHM, Checksum
 from agent.base.state_file import Timestamp
 from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
@@ -152,12 +152,14 @@ class Copy(Struct, frozen=True):
 
     @property
     def is_corrupt_upload(self) -> bool:
-        """Whether it is a damaged upload. If it still has the checksum in its name, only a record is wrong."""
+        """Whether it is a damaged upload. A record's checksum may be a typo, so only the one in its name counts."""
         digits = digits_in_name(self.filename)
         if self.state is not CopyState.DAMAGED or digits is None:
             return False
-        checksums = self.reading.checksums.values() if self.reading else ()
-        return not any(checksum.digits.startswith(digits) for checksum in checksums)
+        if self.reading is None or self.reading.failure:  # It is too short, or the disk cannot deliver it.
+            return True
+        checksum = self.reading.checksums.get(DEFAULT_ALGORITHM)
+        return checksum is not None and not checksum.digits.startswith(digits)
 
     @property
     def checksum(self) -> Checksum | None:

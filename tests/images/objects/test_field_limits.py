@@ -61,7 +61,7 @@ async def test_record_of_an_earlier_release_keeps_its_long_checksum(store):
 @pytest.mark.release
 async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(store, tmp_path):
     pieces, piece = 25, bytes(2**20)
-    async with served(tmp_path / "socket", agent_routes(objects=object_records(store))):
+    async with served(tmp_path / "socket", agent_routes(store=store, objects=object_records(store))):
         reader, writer = await asyncio.open_unix_connection(tmp_path / "socket")
         writer.write(b"POST /images HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (pieces * len(piece)))
         for _ in range(pieces):
@@ -73,7 +73,7 @@ async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(stor
 
 
 async def test_client_that_asks_first_does_not_have_to_send_the_image(store, tmp_path):
-    async with served(tmp_path / "socket", agent_routes(objects=object_records(store))):
+    async with served(tmp_path / "socket", agent_routes(store=store, objects=object_records(store))):
         reader, writer = await asyncio.open_unix_connection(tmp_path / "socket")
         writer.write(b"POST /images HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 4000000000\r\n\r\n")
         header = await reader.readuntil(b"\r\n\r\n")

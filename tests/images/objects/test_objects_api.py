@@ -27,7 +27,7 @@ ROWS = [row for row in ROUTES if row.path.startswith(("/image", "/bootconfig", "
 async def http(tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     async with (
         SqliteStore.open(DISKS, tmp_path / "agent.db") as store,
-        served(tmp_path / "socket", agent_routes(objects=object_records(store))),
+        served(tmp_path / "socket", agent_routes(store=store, objects=object_records(store))),
         client(tmp_path / "socket") as session,
     ):
         yield session
@@ -114,7 +114,7 @@ async def test_a_damaged_database_is_503_without_its_path(tmp_path: Path) -> Non
     overwrite(path, 0, b"garbage " * 20)
     async with (
         SqliteStore.open(DISKS, path) as store,
-        served(tmp_path / "socket", agent_routes(objects=object_records(store))),
+        served(tmp_path / "socket", agent_routes(store=store, objects=object_records(store))),
         client(tmp_path / "socket") as http,
     ):
         for method, where, sent in (
