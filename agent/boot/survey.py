@@ -13,7 +13,6 @@ from agent.boot.plan import BootCause, BootProblem, Plan
 from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
 from agent.images.validation.change_warnings import script_url
-from agent.log.head_names import HEAD_NAMES
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore
@@ -24,7 +23,7 @@ TIMEOUT = 2.0
 _MAX_ANSWER_BYTES = 2**24
 
 
-def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
+def count_heads(plan: Plan, answers: Mapping[str, ServedSets], names: Mapping[str, str]) -> SetHeads:
     """Compare a plan with the answers of the heads, by uid. The URL is that of the first one that has a directory."""
     url = next((script_url(one.url, plan.name) for one in answers.values() if one.url), None)
     is_refused = plan.problem is not None or any(_is_unbootable(plan, answer) for answer in answers.values())
@@ -35,7 +34,7 @@ def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
             result.behind[uid] = answer.reason
         elif answer.url is None:
             if url:
-                result.without_directory[uid] = HEAD_NAMES.by_uid.get(uid, uid)
+                result.without_directory[uid] = names.get(uid, uid)
         elif served is None or served.version != plan.version:
             result.behind[uid] = "it has other records"
         elif served.reason:
@@ -111,7 +110,8 @@ class SetSurvey:
         answers = dict(zip((members.self_uid, *others), found, strict=True))
         if (own := members.heads.get(members.self_uid)) and own.witness:
             del answers[members.self_uid]
-        return [count_heads(plan, answers) for plan in plans]
+        names = members.names
+        return [count_heads(plan, answers, names) for plan in plans]
 
     async def _ask(self, uid: str) -> ServedSets:
         if (status := self._head_states().statuses.get(uid)) and status.state is HeadState.DOWN:

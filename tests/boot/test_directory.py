@@ -31,7 +31,7 @@ from agent.ctl.commands.objects.bootconfigs.results import BootconfigList
 from agent.ctl.commands.objects.bootconfigs.views import bootconfig_list
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
-from agent.tls.cluster_members import Head
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
@@ -591,8 +591,8 @@ async def test_a_head_without_a_directory_names_itself_unless_it_is_a_witness(si
     async def answer(*_, **__):
         return SimpleNamespace(status=200, data={"url": "http://other/boot"})
 
-    heads = {"own": Head("key", witness=is_witness), "other": Head("key", version="1")}
-    members = SimpleNamespace(self_uid="own", heads=heads)
+    heads = {"own": Head("key", "head1", witness=is_witness), "other": Head("key", version="1")}
+    members = ClusterMembers("cluster", "own", heads, {}, 1)
     view = SimpleNamespace(statuses={})
     peers = SimpleNamespace(request=answer)
     survey = SetSurvey(None, site.records, lambda: members, lambda: view, peers, LiveConfig(Config()))
@@ -601,4 +601,4 @@ async def test_a_head_without_a_directory_names_itself_unless_it_is_a_witness(si
 
     assert list(boot_set.without_directory) == ([] if is_witness else ["own"])
     listed = BootconfigList([], {}, {boot_set.uid: boot_set}, None)
-    assert ("own has no boot directory, so it serves nothing." in bootconfig_list(listed)) is not is_witness
+    assert ("head1 has no boot directory, so it serves nothing." in bootconfig_list(listed)) is not is_witness

@@ -100,7 +100,7 @@ def test_the_rule_matches_only_its_directory(name):
 def test_wait_does_not_say_that_a_head_serves_a_mislabelled_set():
     answers = {uid: ServedSets(URL, {"uid": ServedSet("1", is_mislabelled=uid == "b")}) for uid in "ab"}
 
-    _, active, warning = map(str, finished_rollout(Rollout(2, [count_heads(PLAN, answers)])))
+    _, active, warning = map(str, finished_rollout(Rollout(2, [count_heads(PLAN, answers, {})])))
 
     assert active == "The boot set of compute is active on 2 heads."
     assert re.fullmatch("Warning: .*SELinux.* cw-headctl --head b doctor", warning)
