@@ -23,16 +23,18 @@ TIMEOUT = 2.0
 _MAX_ANSWER_BYTES = 2**24
 
 
-def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
+def count_heads(plan: Plan, answers: Mapping[str, ServedSets], names: Mapping[str, str]) -> SetHeads:
     """Compare a plan with the answers of the heads, by uid. The URL is that of the first one that has a directory."""
     url = next((script_url(one.url, plan.name) for one in answers.values() if one.url), None)
-    result = SetHeads(plan.uid, plan.name, url, plan.problem is not None, [], {}, [])
+    is_refused = plan.problem is not None or any(_is_unbootable(plan, answer) for answer in answers.values())
+    result = SetHeads(plan.uid, plan.name, url, is_refused, [], {}, [])
     for uid, answer in answers.items():
         served = answer.sets.get(plan.uid)
         if answer.reason:
             result.behind[uid] = answer.reason
         elif answer.url is None:
-            continue
+            if url:
+                result.without_directory[uid] = names.get(uid, uid)
         elif served is None or served.version != plan.version:
             result.behind[uid] = "it has other records"
         elif served.reason:
@@ -44,11 +46,19 @@ def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
     return result
 
 
+def _is_unbootable(plan: Plan, answer: ServedSets) -> bool:
+    served = answer.sets.get(plan.uid)
+    return served is not None and served.version == plan.version and served.is_unbootable
+
+
 def _describe(plan: Plan, problem: BootProblem | None, mislabelled: Container[str]) -> ServedSet:
-    return (
-        ServedSet(plan.version, problem.reason, problem.cause is BootCause.AWAITED)
-        if problem
-        else ServedSet(plan.version, is_mislabelled=plan.name in mislabelled)
+    if problem is None:
+        return ServedSet(plan.version, is_mislabelled=plan.name in mislabelled)
+    return ServedSet(
+        plan.version,
+        problem.reason,
+        is_awaiting=problem.cause is BootCause.AWAITED,
+        is_unbootable=problem.cause is BootCause.UNBOOTABLE,
     )
 
 
@@ -98,7 +108,10 @@ class SetSurvey:
             return []
         found = await asyncio.gather(self.look_here(), *map(self._ask, others))
         answers = dict(zip((members.self_uid, *others), found, strict=True))
-        return [count_heads(plan, answers) for plan in plans]
+        if (own := members.heads.get(members.self_uid)) and own.witness:
+            del answers[members.self_uid]
+        names = members.names
+        return [count_heads(plan, answers, names) for plan in plans]
 
     async def _ask(self, uid: str) -> ServedSets:
         if (status := self._head_states().statuses.get(uid)) and status.state is HeadState.DOWN:

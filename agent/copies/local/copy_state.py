@@ -8,13 +8,13 @@ from typing import Annotated, Literal, NamedTuple
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from agent.base.checksums import Checksum
+from agent.base.checksums import DEFAULT_ALGORITHM, Checksum
 from agent.base.state_file import Timestamp
 from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.files.file_entries import format_timestamp
-from agent.files.upload_names import is_upload_name
+from agent.files.upload_names import digits_in_name, is_upload_name
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
@@ -149,6 +149,17 @@ class Copy(Struct, frozen=True):
     def is_whole(self) -> bool:
         """Whether it counts as a good copy."""
         return self.state in (CopyState.INTACT, CopyState.UNCHECKED)
+
+    @property
+    def is_corrupt_upload(self) -> bool:
+        """Whether it is a damaged upload. A record's checksum may be a typo, so only the one in its name counts."""
+        digits = digits_in_name(self.filename)
+        if self.state is not CopyState.DAMAGED or digits is None:
+            return False
+        if self.reading is None or self.reading.failure:  # It is too short, or the disk cannot deliver it.
+            return True
+        checksum = self.reading.checksums.get(DEFAULT_ALGORITHM)
+        return checksum is not None and not checksum.digits.startswith(digits)
 
     @property
     def checksum(self) -> Checksum | None:
