@@ -15,6 +15,8 @@ from agent.base.text.advice import Command, Message
 from agent.base.text.forms import parse_duration
 
 DEFAULT_LINES = "100"
+ALL_NAMESPACES = "--namespace=*"
+"""Without this option, journalctl omits the lines of a unit with LogNamespace=."""
 CLOSED_DIRECTORY = Message(
     "A closed directory, such as /var/log, also hides the journal from the group systemd-journal. To find it: {}",
     Command(("namei", "-l", "/var/log/journal")),
@@ -72,7 +74,7 @@ def unit_journal_command(
 ) -> list[str]:
     """The command that prints the last lines of units, with what systemd says about them."""
     selection = [f"--{'user-unit' if user_units else 'unit'}={unit}" for unit in units]
-    command = ["journalctl", "--no-pager", "--no-hostname", *range_options(lines, since), *selection]
+    command = ["journalctl", "--no-pager", "--no-hostname", ALL_NAMESPACES, *range_options(lines, since), *selection]
     # --follow alone shows only the present boot. In a container, the agent's sandbox has the boot ID of the host.
     return [*command, "--follow", "--merge", *_match_this_machine()] if follow else command
 

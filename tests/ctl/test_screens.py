@@ -91,7 +91,7 @@ def test_a_finding_names_its_head_and_has_its_command_on_one_line(tmp_path: Path
     assert {"failed heads, rack c: it is down", "cw-headctl heads evict 'rack c'"} <= {*screen}
     assert screen[-1] == "cw-headctl heads evict 'rack c'", "what to do stays in sight"
     assert THREE not in "".join(screen)
-    assert f"heads, {THREE}: it is down" in pipe
+    assert "heads, rack c: it is down" in pipe
 
 
 @pytest.mark.parametrize("todo", [Message("use {}, then wait", REPAIR), Message("`{}`", REPAIR), "correct it"])
@@ -121,6 +121,17 @@ def test_an_error_names_the_head(tmp_path: Path, name: str, shown: str) -> None:
     }
     with scripted(tmp_path, answers) as agent:
         assert on_screen(agent.socket, "files", "trash") == [f"cw-headctl: cannot list the trash: {shown}"]
+
+
+@pytest.mark.parametrize("options", [(), ("--all-heads",)])
+def test_the_sentences_of_status_name_heads_in_a_pipe_too(tmp_path: Path, options: tuple[str, ...]) -> None:
+    with scripted(tmp_path, cluster(DOWN, broken=TWO)) as agent:
+        text = ctl(agent.socket, *options, "status").stdout
+    assert "heads, rack-c: it is down" in text
+    assert "`cw-headctl heads evict rack-c`" in text
+    if not options:
+        assert TWO in text  # The column.
+        assert "A service on rack-b needs attention. To see why: cw-headctl --head rack-b status" in text
 
 
 def test_status_shows_the_services_of_all_heads(tmp_path: Path) -> None:

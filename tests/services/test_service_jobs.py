@@ -22,11 +22,12 @@ from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
-from tests.support.systemd.unit_specs import Spec
+from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 
 ONE = "clusterware-one.service"
 TWO = "clusterware-two.service"
+SLOW = "clusterware-slow.service"
 
 
 class WatchedManager(SystemdUnitManager):
@@ -43,9 +44,9 @@ class WatchedManager(SystemdUnitManager):
         self.on_call("end of a decision")
         return state
 
-    async def run_job(self, verb, unit, timeout, *, replace=True):
+    async def run_job(self, verb, unit, timeout, **options):
         self.on_call(f"job of {unit}")
-        return await super().run_job(verb, unit, timeout, replace=replace)
+        return await super().run_job(verb, unit, timeout, **options)
 
 
 @dataclass
@@ -93,6 +94,14 @@ class Machine:
                 raise error
 
         self.manager.on_call = on_call
+
+    async def ask(self, actions, *names):
+        """Send a request, and return the task of its client."""
+        request = await self.supervisor.parse_request({"status": actions, "services": list(names)})
+        return asyncio.create_task(self.supervisor.run_actions(request))
+
+    async def called(self, method, times=1):
+        await wait_for(lambda: self.systemd.calls.count(method) >= times)
 
     def failing(self):
         return [(failure.job, failure.subject) for failure in self.loops.jobs.list_failures()]
@@ -261,3 +270,74 @@ async def test_no_restart_is_announced_for_a_service_that_is_stopped_during_the_
             await machine.crash(ONE)
             await wait_for(lambda: "Failed unit left alone" in [line["event"] for line in lines])
     assert "Starting failed unit again" not in [line["event"] for line in lines]
+
+
+@pytest.mark.parametrize(("refuses_stop", "method"), [(False, "RestartUnit"), (True, "StartUnit")])
+async def test_a_start_does_not_wait_for_the_restart_delay_if_it_may_restart(machine, refuses_stop, method):
+    machine.systemd.install(ONE, Spec(refuses_stop=refuses_stop), "enabled")
+    machine.systemd.reload()
+    async with machine.agent():
+        machine.systemd.await_restart(ONE)
+        await machine.reaches(ONE, "activating")
+        one, two = await (await machine.ask("start", ONE, TWO))
+    assert (one.actions[0].result, one.changed, two.changed) == ("done", True, False)
+    jobs = [call for call in machine.systemd.calls if call in ("StartUnit", "RestartUnit")]
+    assert sorted(jobs) == sorted([method, "StartUnit"])
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later"),
+    [
+        (["start"], "stop"),
+        (["start"], "restart"),
+        (["enable,start"], "disable,stop"),
+        (["start,enable"], "stop"),
+        (["start", "start"], "stop"),
+        (["start", "reload", "enable"], "stop"),
+    ],
+)
+async def test_a_stop_or_restart_does_not_wait_behind_a_start(machine, earlier, later):
+    machine.systemd.install(SLOW, Spec(Behaviour.SLOW, reloads=True))
+    async with machine.agent() as supervisor:
+        clients = [await machine.ask(actions, SLOW, ONE) for actions in earlier]
+        await wait_for(lambda: supervisor.unit(SLOW).active_state == "activating")
+        clients[0].cancel()
+        last = await machine.ask(later, SLOW, ONE)
+        if later == "restart":
+            await machine.called("RestartUnit", 2)
+            machine.systemd.may_finish_start.set()
+        await wait_for(lambda: last.done() and all(client.done() for client in clients))
+        assert {action.result for service in last.result() for action in service.actions} == {"done"}
+        await machine.reaches(SLOW, "active" if later == "restart" else "inactive")
+
+
+async def test_a_reload_waits_for_a_start(machine):
+    machine.systemd.install(SLOW, Spec(Behaviour.SLOW, reloads=True))
+    async with machine.agent():
+        await machine.ask("start", SLOW)
+        await machine.called("StartUnit")
+        reload = await machine.ask("reload", SLOW)
+        await (await machine.ask("enable", SLOW))
+        machine.systemd.may_finish_start.set()
+        (service,) = await reload
+    assert service.actions[0].result == "done"
+
+
+async def test_a_restart_of_the_agent_does_not_resume_a_start_that_a_stop_has_followed(machine):
+    machine.systemd.install(SLOW, Spec(Behaviour.SLOW))
+    async with machine.agent() as supervisor:
+        client = await machine.ask("enable,start", SLOW, ONE)
+        await wait_for(lambda: supervisor.unit(SLOW).active_state == "activating")
+        await (await machine.ask("stop", ONE))
+        saved = (await machine.saved.read())["sequences"]
+        client.cancel()
+    assert [request["units"] for request in saved.values()] == [[SLOW]]
+
+
+@pytest.mark.parametrize(("action", "result"), [("enable", "failed"), ("disable", "done")])
+async def test_a_failure_of_systemctl_comes_with_the_state_of_the_unit_file(machine, action, result):
+    machine.systemd.helper_result = "failed"
+    async with machine.agent():
+        (service,) = await (await machine.ask(action, ONE))
+    assert service.actions[0].result == result
+    assert service.actions[0].detail.startswith(f"its unit file is {action}d now, and `systemctl {action}` has failed")

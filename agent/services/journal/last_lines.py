@@ -106,6 +106,17 @@ class LastLines:
             return None
         return await asyncio.to_thread(select_errors, entries, since)
 
+    async def read_last_line(self, name: str, since: float) -> str:
+        """Return the last line that a program which has just ended wrote since a time. Empty if none can be read."""
+        with suppress(AgentError, TimeoutError):
+            for delay in _WRITE_DELAYS:
+                await asyncio.sleep(delay)
+                async with asyncio.timeout(_READ_TIMEOUT), self._slots:
+                    entries = await read_entries([name], _READ_LINES, user_units=self._user_units)
+                if output := select_invocation(Unit(name), entries, since).output:
+                    return output[-1]["MESSAGE"]
+        return ""
+
     async def after_exit(self, unit: Unit, start: float | None) -> Excerpt:
         """Explain a run that has just ended. `start` is in seconds since 1970, or None for a run that ended earlier."""
         if start is None:

@@ -16,6 +16,7 @@ from agent.base.text.formatting import strip_colours
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
 from agent.log.journal_query import (
+    ALL_NAMESPACES,
     CLOSED_DIRECTORY,
     can_read_journal,
     journalctl_environment,
@@ -43,7 +44,7 @@ async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) ->
 
 async def read_matching(matches: Sequence[str], lines: int) -> list[dict[str, str]]:
     """Return the last entries with certain fields. Raises DependencyFailed."""
-    return await _read_all(["journalctl", f"--lines={lines}", *matches])
+    return await _read_all(["journalctl", ALL_NAMESPACES, f"--lines={lines}", *matches])
 
 
 async def _read_all(command: Sequence[str]) -> list[dict[str, str]]:

@@ -3,6 +3,7 @@
 All of these conditions must hold. docs/reference/services.md lists them in the same order.
 
 1. The service is enabled, or runs for a socket that listens. It is not a one-shot service, and not this agent.
+   RefuseManualStart= is not set, nor RefuseManualStop= if it runs.
 2. It failed by itself. No operator stopped it, or a unit that it would start too.
 3. Its RestartPreventExitStatus= does not name the way in which it ended.
 4. Its start stops no other service.
@@ -20,7 +21,7 @@ from enum import StrEnum
 
 from agent.base.text.advice import Text
 from agent.config import ServicesConfig
-from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, join_short_names
+from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, is_up, join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0
@@ -132,6 +133,10 @@ def _unsupervised_reason(unit: Unit, details: UnitDetails) -> str:
         return f"it is not enabled ({unit.file_state or 'no unit file'})"
     if unit.type == ONE_SHOT:
         return "it is a one-shot service"
+    if unit.refuses_start:
+        return "its unit file refuses a manual start (RefuseManualStart=)"
+    if unit.refuses_stop and is_up(unit):
+        return "its unit file refuses a manual stop (RefuseManualStop=)"
     return ""
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import reduce
 
 from agent.base.host.installation import DOCUMENTS
 from agent.base.text.advice import CTL, Command, Message, Text, command, ctl, operands
 from agent.base.text.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
+from agent.log.journal_query import ALL_NAMESPACES
 from agent.services.state.facts import Permission, ServiceFacts
 from agent.services.state.slow_stops import KILL, SLOW_STOP, advise_ending_wait
 from agent.services.state.unit_status import OWN_UNIT, join_short_names
@@ -56,7 +58,7 @@ def log_command(unit: str) -> Command:
 
 def journal_command(units: Sequence[str]) -> Command:
     """Return the command that shows the journal of any units, also of those that the agent does not supervise."""
-    return command("journalctl", "-n", "50", *(word for unit in units for word in ("-u", unit)))
+    return command("journalctl", ALL_NAMESPACES, "-n", "50", *(word for unit in units for word in ("-u", unit)))
 
 
 def advise_reading(unit: str, then: Text = "") -> Message:
@@ -172,10 +174,15 @@ def advise_on_lost_process(facts: ServiceFacts) -> Message:
 def advise_parts(parts: Sequence[Unit]) -> Message:
     """Advise how to start the failed parts of a group, and how to have the enabled ones restarted."""
     names = [part.name for part in parts]
-    repair = systemctl("reset-failed", *names)
+    steps = []
+    # systemd may have unloaded any other part, and `reset-failed` would then fail.
+    if failed := [part.name for part in parts if part.active_state == "failed"]:
+        steps.append(systemctl("reset-failed", *failed))
     if startable := [part.name for part in parts if part.is_startable and not part.refuses_start]:
-        repair = repair.then(systemctl("start", *startable))
-    advice = Message("run `{}`, then `{}`", journal_command(names), repair)
+        steps.append(systemctl("start", *startable))
+    advice = Message("run `{}`", journal_command(names))
+    if steps:
+        advice = Message("{}, then `{}`", advice, reduce(Command.then, steps))
     restartable = [part.name for part in parts if part.is_enabled]
     if not restartable:
         return advice

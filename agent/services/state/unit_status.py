@@ -66,9 +66,17 @@ def has_lost_process(unit: Unit) -> bool:
     return unit.sub_state == "exited" and unit.type != ONE_SHOT and is_daemon
 
 
+def find_down_parts(unit: Unit) -> tuple[Unit, ...]:
+    """Return the parts of a group that have failed, and the daemons whose own exit has left it without one."""
+    if not unit.is_active:
+        return unit.failed_parts
+    failed = {part.name for part in unit.failed_parts}
+    return (*unit.failed_parts, *(part for part in unit.exited_parts if part.name not in failed))
+
+
 def has_failed_part(unit: Unit) -> bool:
     """Return whether a unit without a daemon of its own is in use, and a service that it groups has failed."""
-    return bool(unit.failed_parts) and unit.is_group and (unit.is_active or unit.is_enabled)
+    return bool(find_down_parts(unit)) and unit.is_group and (unit.is_active or unit.is_enabled)
 
 
 def find_essential_parts(unit: Unit) -> tuple[Unit, ...]:
@@ -79,7 +87,7 @@ def find_essential_parts(unit: Unit) -> tuple[Unit, ...]:
     if not has_failed_part(unit):
         return ()
     if not unit.has_running_part:
-        return unit.failed_parts
+        return find_down_parts(unit)
     return tuple(part for part in unit.failed_parts if part.name in unit.required_parts or "@" in part.name)
 
 

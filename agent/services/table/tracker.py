@@ -65,7 +65,8 @@ class StateTracker:
         """Return the unit whose last lines may explain a failure of a service: itself, or a part of it."""
         if self.assess(unit).has_failed:
             return unit
-        return next((part for part in find_essential_parts(unit) if part.active_state == "failed"), None)
+        parts = find_essential_parts(unit)
+        return next((part for part in parts if part.active_state == "failed" or part in unit.exited_parts), None)
 
     def find_trigger_problems(self) -> dict[str, Problem]:
         """Return the problems of triggers that have no service in the table, such as a socket with Accept=yes."""

@@ -47,7 +47,7 @@ class UnchangingManager:
     ],
 )
 async def test_the_action_is_done_only_if_the_unit_is_as_it_wants(unit, wanted_by, enable, disable):
-    actions = UnitFileActions(UnchangingManager(wanted_by), lambda _: unit, None)
+    actions = UnitFileActions(UnchangingManager(wanted_by), lambda _: unit, None, None)
 
     assert (await actions.run(ServiceAction.ENABLE, NAME, 1.0))[0] == enable
     assert (await actions.run(ServiceAction.DISABLE, NAME, 1.0))[0] == disable

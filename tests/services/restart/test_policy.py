@@ -34,6 +34,9 @@ def decided(
         (replace(FAILED, load_state="masked", file_state="masked"), {}, "masked"),
         (replace(FAILED, load_state="not-found"), {}, "not-found"),
         (replace(FAILED, type="oneshot"), {}, "one-shot"),
+        (replace(FAILED, refuses_start=True), {}, "RefuseManualStart="),
+        (replace(FAILED, active_state="active", refuses_start=True), {"cause": "its check"}, "RefuseManualStart="),
+        (replace(FAILED, active_state="active", refuses_stop=True), {"cause": "its check"}, "RefuseManualStop="),
         (replace(FAILED, active_state="inactive"), {}, "has not failed"),
         (replace(FAILED, stop_requested=True), {}, "an operator stopped"),
         (FAILED, {"stopped_units": ["clusterware-y.service"]}, "would start clusterware-y too"),
@@ -49,6 +52,10 @@ def test_each_condition_prevents_a_restart(unit: Unit, around: dict[str, Any], r
     decision = decided(unit, **around)
     assert decision.type is DecisionType.NO_RESTART
     assert reason in decision.reason
+
+
+def test_a_failed_service_that_refuses_only_a_stop_is_started() -> None:
+    assert decided(replace(FAILED, refuses_stop=True)).type is DecisionType.RESTART
 
 
 def test_the_policy_can_be_switched_off() -> None:

@@ -253,3 +253,67 @@ async def test_a_masked_requirement_is_found_from_the_unit_that_needs_it(
     machine.systemd.reload()
     await machine.catch_up()
     assert machine.tracker.units[name].unloadable == Unit(B, load_state="masked", file_state="masked")
+
+
+EXITS = {
+    "the only daemon": ("stop b, exit a", BROKEN),
+    "both daemons": ("exit a, exit b", BROKEN),
+    "one of two daemons": ("exit a", WELL),
+    "a stop of the last one": ("exit a, stop b", WELL),
+    "only stops": ("stop a, stop b", WELL),
+    "a new start": ("stop b, exit a, start a", WELL),
+    "a new start and a stop": ("stop b, exit a, start a, stop a", WELL),
+    "the start of another one": ("stop b, exit a, start b", WELL),
+    "a stop of the group": ("stop b, exit a, stop our-group", ("stopped", "ok")),
+}
+
+
+@pytest.mark.parametrize("is_unloaded", [False, True])
+@pytest.mark.parametrize("case", EXITS)
+async def test_a_group_is_unhealthy_if_its_last_daemon_has_exited(
+    machine: Machine, case: str, *, is_unloaded: bool
+) -> None:
+    steps, expected = EXITS[case]
+    systemd = machine.systemd
+    for name in (A, B):  # The fake keeps only an enabled unit loaded.
+        systemd.install(name, PART, "" if is_unloaded else "enabled")
+        await systemd.ended(systemd.start(name))
+    await machine.start({GROUP: EMPTY})
+    for verb, name in map(str.split, steps.split(",")):
+        if job := getattr(systemd, verb)(f"{name}.service"):
+            await systemd.ended(job)
+        systemd.unload(f"{name}.service")
+        await machine.catch_up()
+    assert await machine.verdict() == expected
+    systemd.reload()
+    assert await machine.verdict() == expected
+
+
+@pytest.mark.parametrize(
+    ("spec", "verb", "expected"),
+    [(PART, "exit", BROKEN), (PART, "stop", WELL), (replace(EMPTY, part_of=GROUP), "exit", WELL)],
+)
+async def test_timestamps_show_an_exit_that_was_not_signalled(
+    machine: Machine, spec: Spec, verb: str, expected: tuple[str, str]
+) -> None:
+    systemd = machine.systemd
+    systemd.install(A, spec, "enabled")
+    await systemd.ended(systemd.start(A))
+    if job := getattr(systemd, verb)(A):
+        await systemd.ended(job)
+    await machine.start({GROUP: EMPTY})
+    assert await machine.verdict() == expected
+
+
+async def test_the_advice_for_an_unloaded_daemon_is_a_start_and_a_restart_of_the_group_forgets_it(
+    machine: Machine,
+) -> None:
+    systemd = machine.systemd
+    await machine.start({A: PART, GROUP: EMPTY})
+    systemd.exit(A)
+    systemd.unload(A)
+    assert await machine.verdict() == BROKEN
+    assert to_service(ServiceFacts(machine.tracker.units[GROUP])).command == f"systemctl start {A}"
+    await systemd.ended(systemd.stop(GROUP))
+    await systemd.ended(systemd.start(GROUP))
+    assert await machine.verdict() == WELL

@@ -92,7 +92,7 @@ class _Units(SystemdUnitManager):
     async def wait_until_current(self) -> None:
         pass
 
-    async def run_job(self, verb: JobType, unit: str, timeout: float, *, replace: bool = True) -> str:
+    async def run_job(self, verb: JobType, unit: str, timeout: float, **options: Any) -> str:
         return await (self._etcd or super()).run_job(verb, unit, timeout)
 
     async def clock_is_synchronized(self) -> bool:

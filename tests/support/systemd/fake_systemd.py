@@ -46,6 +46,8 @@ class FakeSystemd:
         """Unit -> its processes that no stop ends."""
         self.denied: set[tuple[str, str]] = set()
         """Pairs of method and unit that polkit refuses."""
+        self.helper_result = "done"
+        """The result of the job that enables or disables a unit. The links change nevertheless."""
         self.polkit_error = ""
         """While polkit hangs: the name of the error that systemd passes on after its own timeout."""
         self.deaf = False
@@ -165,6 +167,17 @@ class FakeSystemd:
         unit.pid = 0
         unit.enter("inactive", "dead")
         self._changed(unit)
+
+    def await_restart(self, name: str) -> None:
+        """Let the main process fail, and begin the wait of RestartSec=."""
+        unit = self._load(name)
+        self._die(unit, "exit-code")
+        unit.enter("activating", "auto-restart")
+        self._changed(unit)
+
+    def unload(self, name: str) -> None:
+        """Unload a unit, if it is unused."""
+        self._collect(self._load(name))
 
     def reload(self) -> None:
         """daemon-reload. systemd signals that all units disappear and come back."""
@@ -397,6 +410,10 @@ class FakeSystemd:
             raise Refusal("JobTypeNotApplicable", f"Job type reload is not applicable for unit {name}.")
         if unit.job and unit.job_method == method:
             return f"{ROOT}/job/{unit.job}"
+        if method == "StopUnit" and unit.job in self._jobs and unit.job_method == "StartUnit":
+            replaced, task = self._jobs.pop(unit.job)
+            task.cancel()
+            self._signal("JobRemoved", "uoss", [unit.job, replaced, unit.name, "canceled"])
         number = next(self._numbers)
         path = f"{ROOT}/job/{number}"
         unit.job, unit.job_method = number, method
@@ -411,6 +428,7 @@ class FakeSystemd:
             await self.programs[unit.name](method)
         if helper := HELPER.fullmatch(unit.name):
             self.switch(f"{helper[2]}.service", "enabled" if helper[1] == "enable" else "disabled")
+            result = self.helper_result
         elif method == "ReloadUnit":
             result = "done" if unit.active_state == "active" else "invalid"
         else:

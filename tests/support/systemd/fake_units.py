@@ -111,7 +111,7 @@ class FakeUnit:
             "StateChangeTimestampMonotonic": Variant("t", max(self.since.values(), default=0)),
             "ExecReload": Variant("a(sasbttttuii)", []),
             "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
-            "RefuseManualStop": Variant("b", False),  # noqa: FBT003
+            "RefuseManualStop": Variant("b", self.spec.refuses_stop),
             "RemainAfterExit": Variant("b", self.spec.behaviour is Behaviour.ONE_SHOT),
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),
             "ExecMainStartTimestampMonotonic": Variant("t", self.main_start),

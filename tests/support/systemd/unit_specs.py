@@ -40,6 +40,7 @@ class Spec:
     requires: str = ""
     wants: str = ""
     after: str = ""
+    refuses_stop: bool = False
 
     @property
     def dependencies(self) -> dict[str, str]:
@@ -58,6 +59,8 @@ class Spec:
         if self.behaviour is Behaviour.CRASHING:
             unit += ["StartLimitIntervalSec=1h", "StartLimitBurst=3"]
         unit += [f"{name}={units}" for name, units in self.dependencies.items() if units]
+        if self.refuses_stop:
+            unit.append("RefuseManualStop=yes")
         if self.reloads:
             service.append("ExecReload=/bin/true")
         lines = ["[Unit]", *unit, "[Service]", *service]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 
 from agent.base.text.advice import Message, Text, ctl, head
 from agent.base.text.formatting import join_some
@@ -11,8 +12,9 @@ from agent.ctl.commands.shared.head_states import STATE_ORDER, find_roles
 from agent.ctl.commands.status import figures
 from agent.ctl.commands.status.grid import format_grid
 from agent.ctl.commands.status.results import Status
-from agent.ctl.display.blocks import Block, Extra, Labelled, Line, Table
+from agent.ctl.display.blocks import Block, Extra, Labelled, Line, Table, map_messages
 from agent.ctl.display.formats import format_count, natural_key
+from agent.ctl.display.head_naming import name_in_message
 from agent.doctor.finding import worst_level
 from agent.doctor.wire import HeadLine
 
@@ -22,13 +24,13 @@ _PENDING_STATES = ("starting", "unchecked", "unknown")
 
 
 def status_for_pipe(status: Status) -> Iterator[Block]:
-    """Render the findings first, and the heads with their uids."""
+    """Render the findings first. The table has the uids of the heads, and the sentences their names."""
     report = status.report
     yield f"{report.description or 'this head'}  {report.uid}  version {report.version}"
     if report.cluster:
         yield ", ".join(filter(None, (f"cluster {report.cluster}", report.standing)))
     yield ""
-    yield from _summarize(status)
+    yield from _with_names(status, _summarize(status))
     yield ""
     rows = [
         (member.description or member.uid, member.state, _count_listeners(member), member.version, member.uid)
@@ -45,7 +47,13 @@ def status_for_pipe(status: Status) -> Iterator[Block]:
     yield from _describe_upkeep(status)
     if report.backup:
         yield from _label_known(("", report.backup.path))
-    yield from _describe_services(status)
+    yield from _with_names(status, _describe_services(status))
+
+
+def _with_names(status: Status, blocks: Iterable[Block]) -> list[Block]:
+    """Name the heads in sentences, which people read in a pipe too, as in cron's mail."""
+    names = status.names
+    return map_messages(list(blocks), partial(name_in_message, lambda uid: names.get(uid, uid)))
 
 
 def status_for_terminal(status: Status) -> list[Block]:
@@ -62,7 +70,7 @@ def row_for_pipe(status: Status) -> Iterator[Block]:
     """Render the head as one row, and its findings."""
     row = _format_row(status, figures.format_services(status.report.services, "up"))
     yield Table(("status", "services", "database", "store", "certificate", "last backup"), [row])
-    yield from format_findings([*status.problems, *status.ignored])
+    yield from _with_names(status, format_findings([*status.problems, *status.ignored]))
 
 
 def row_for_terminal(status: Status) -> Iterator[Block]:

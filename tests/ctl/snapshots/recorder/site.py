@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from agent.base.disks.disks import Disks
 from agent.base.host.names import ETCD_UNIT
@@ -28,10 +29,10 @@ class _Units(SystemdUnitManager):
         super().__init__(disks, PrivateBus(head.directory).address)
         self._etcd = head.etcd
 
-    async def run_job(self, verb: JobType, unit: str, timeout: float, *, replace: bool = True) -> str:
+    async def run_job(self, verb: JobType, unit: str, timeout: float, **options: Any) -> str:
         if unit == ETCD_UNIT:
             return await self._etcd.run_job(verb, unit, timeout)
-        return await super().run_job(verb, unit, timeout, replace=replace)
+        return await super().run_job(verb, unit, timeout, **options)
 
     async def clock_is_synchronized(self) -> bool:
         return True
