@@ -128,7 +128,7 @@ def test_the_sentences_of_status_name_heads_in_a_pipe_too(tmp_path: Path, option
     with scripted(tmp_path, cluster(DOWN, broken=TWO)) as agent:
         text = ctl(agent.socket, *options, "status").stdout
     assert "heads, rack-c: it is down" in text
-    assert "`cw-headctl heads evict rack-c`" in text
+    assert f"`cw-headctl heads evict {THREE}`" in text
     if not options:
         assert TWO in text  # The column.
         assert "A service on rack-b needs attention. To see why: cw-headctl --head rack-b status" in text

@@ -1,26 +1,23 @@
-"""Puts the names of heads in the place of their uids, in sentences and in commands."""
+"""Puts the names of heads in the place of their uids."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Callable
 
-from agent.base.text.advice import CTL, Command, Message, Part
+from agent.base.text.advice import Message, Part
 
 Namer = Callable[[str], str]
 """Returns the name for a uid, and any other text as it is."""
 
-_HEAD_POSITIONS = {(CTL, "--head"): 2, (CTL, "heads"): 3}
-"""The index of the word that names a head, by the first words of a command."""
-
 
 def name_in_message(namer: Namer, message: Message) -> Message:
-    """Return a message with names for all its heads."""
+    """Return a message with the names of its heads.
+
+    Commands keep their uids: by the time one is pasted from a mail, a new head may have the name.
+    """
     parts: list[object] = []
     for part in message.parts:
-        if isinstance(part, Command):
-            parts.append(name_in_command(namer, part))
-        elif part.kind == "head":
+        if isinstance(part, Part) and part.kind == "head":
             parts.append(name_part(namer, part))
         else:
             parts.append(part)
@@ -35,16 +32,3 @@ def name_part(namer: Namer, part: Part) -> str:
     if name != part.value and name.lower().startswith("head"):
         return name
     return part.prefix + name
-
-
-def name_in_command(namer: Namer, command: Command) -> Command:
-    """Name the head after --head, and after a subcommand of `heads`."""
-    return command.rewrite(partial(_name_operand, namer))
-
-
-def _name_operand(namer: Namer, words: Sequence[str]) -> Sequence[str]:
-    named = list(words)
-    for start, index in _HEAD_POSITIONS.items():
-        if tuple(words[:2]) == start and index < len(words):
-            named[index] = namer(words[index])
-    return named

@@ -16,7 +16,7 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from agent.base.text.advice import Command, Message, Part, trim
+from agent.base.text.advice import CTL, Command, Message, Part, trim
 from agent.ctl.display.blocks import (
     Block,
     Column,
@@ -32,7 +32,7 @@ from agent.ctl.display.blocks import (
 )
 from agent.ctl.display.column_widths import GAP, fit_columns, measure_table
 from agent.ctl.display.formats import format_age, sanitize
-from agent.ctl.display.head_naming import name_in_command, name_part
+from agent.ctl.display.head_naming import name_part
 from agent.ctl.display.sudo import add_sudo
 
 _COLOURS = {
@@ -41,6 +41,8 @@ _COLOURS = {
     "yellow": "suspect unknown warning starting unchecked stopping maintenance skipped ~ ?",
 }
 _STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.split()}
+_HEAD_POSITIONS = {(CTL, "--head"): 2, (CTL, "heads"): 3}
+"""The index of the word that names a head, by the first words of a command."""
 _CUT = " ..."
 _WORD = re.compile(r"( *)((?:`[^`]{1,60}`|\d (?=(?:[KMGT]iB|B|s|min|h|%)(?!\w))|[^ ])+)")
 """A word with the spaces before it. A number with its unit, and a short text in backquotes, count as one word."""
@@ -90,8 +92,16 @@ class Terminal:
 
     def _command(self, command: Command, indent: str) -> Text:
         """A long command is indented only as far as it fits."""
-        line = self._printable(self._for_people(name_in_command(self.name_head, command)))
+        line = self._printable(self._for_people(command.rewrite(self._name_operand)))
         return Text.assemble(indent[: max(self.width - cell_len(line), 0)], (line, "bold"))
+
+    def _name_operand(self, words: Sequence[str]) -> Sequence[str]:
+        """Name the head after --head, and after a subcommand of `heads`."""
+        named = list(words)
+        for start, index in _HEAD_POSITIONS.items():
+            if tuple(words[:2]) == start and index < len(words):
+                named[index] = self.name_head(words[index])
+        return named
 
     def _printable(self, text: str) -> str:
         return sanitize(text).encode(self.encoding, "replace").decode(self.encoding)

@@ -159,7 +159,7 @@ def _describe_services(status: Status) -> Iterator[Block]:
     if not status.troubled:
         return
     if len(status.troubled) == 1:
-        advice = ctl("--head", status.troubled[0], "status")
+        advice = ctl("--head", status.names[status.troubled[0]], "status")
     else:
         advice = ctl("--all-heads", "status")
     names = Message.join(", ", map(head, status.troubled))
