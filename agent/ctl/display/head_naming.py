@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from agent.base.text.advice import Message, Part
 
@@ -18,7 +19,7 @@ def name_in_message(namer: Namer, message: Message) -> Message:
     parts: list[object] = []
     for part in message.parts:
         if isinstance(part, Part) and part.kind == "head":
-            parts.append(name_part(namer, part))
+            parts.append(replace(part, text=name_part(namer, part)))
         else:
             parts.append(part)
     return Message.of(*parts)
