@@ -32,6 +32,7 @@ from agent.ctl.display.blocks import (
 )
 from agent.ctl.display.column_widths import GAP, fit_columns, measure_table
 from agent.ctl.display.formats import format_age, sanitize
+from agent.ctl.display.head_naming import name_part
 from agent.ctl.display.sudo import add_sudo
 
 _COLOURS = {
@@ -145,10 +146,7 @@ class Terminal:
         if isinstance(part, Command) or part.value is None:
             return str(part)
         if part.kind == "head":
-            name = self.name_head(part.value)
-            if name != part.value and name.lower().startswith("head"):
-                return name
-            return part.prefix + name
+            return name_part(self.name_head, part)
         span = format_age(part.value, self.now)
         if span == part.value:  # It is not a valid time.
             return part.text
