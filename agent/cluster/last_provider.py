@@ -75,9 +75,8 @@ def _list_working(table: HeadServices) -> set[str]:
 
 
 def _works(service: Service, now: datetime) -> bool:
-    if (
-        service.state is ServiceState.IDLE
-    ):  # A daemon behind a socket serves nodes. A job that awaits its timer does not.
+    if service.state is ServiceState.IDLE:
+        # A daemon behind a socket serves nodes. A job that awaits its timer does not.
         return service.type != ONE_SHOT
     if service.state is ServiceState.CRASHING and service.active_state == "active" and service.since:
         return now - datetime.fromisoformat(service.since) >= STABLE_UPTIME
