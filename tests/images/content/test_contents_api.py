@@ -68,7 +68,7 @@ async def serving(directory, database=None, authorizer=None):
         uploads = UploadService(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
         dates = ModificationDates(MemoryState(), SystemClock())
         routes = agent_routes(
-            dates=dates, objects=object_records(head.store), uploads=uploads, copies=copies, live=live
+            dates=dates, store=head.store, objects=object_records(head.store), uploads=uploads, copies=copies, live=live
         )
         head.api = await stack.enter_async_context(served(head.socket, routes, authorizer=authorizer))
         head.http = await stack.enter_async_context(client(head.socket))
