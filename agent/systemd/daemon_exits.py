@@ -16,7 +16,7 @@ _MAIN_EXIT = "ExecMainExitTimestampMonotonic"
 _ACTIVE_EXIT = "ActiveExitTimestampMonotonic"
 _GOING_DOWN = ("deactivating", "inactive", "failed")
 _MAX_UNLOADED = 32
-"""The unloaded parts of a group that are remembered. A socket may start one for each connection."""
+"""The unloaded parts of a group that are remembered. A template can have any number of instances."""
 
 
 class _End(NamedTuple):
@@ -35,6 +35,8 @@ class DaemonExits:
 
     def __init__(self) -> None:
         self._signalled: dict[str, _End] = {}
+        self._daemons = set[str]()
+        """The parts that were seen to run as daemons. systemd cannot tell that of an unloaded one."""
         self._ends: dict[str, dict[str, _End]] = {}
         """By group and part."""
 
@@ -80,7 +82,9 @@ class DaemonExits:
         """
         completed = dict(groups)
         for name, before in earlier.items():
-            ended = [part for part in before.unsupervised if part in self._signalled and part not in parts]
+            ended = [
+                part for part in before.unsupervised & self._daemons if part in self._signalled and part not in parts
+            ]
             if unloaded := sorted(ended, key=self._signalled.__getitem__)[-_MAX_UNLOADED:]:
                 now = groups.get(name, Group(frozenset(), frozenset(), frozenset()))
                 completed[name] = Group(now.parts.union(unloaded), now.unsupervised.union(unloaded), now.required)
@@ -92,23 +96,28 @@ class DaemonExits:
         self._ends = found
         members = {part for group in completed.values() for part in group.parts}
         self._signalled = {name: end for name, end in self._signalled.items() if name in members}
+        self._daemons &= members
         return completed
 
     async def _find_end(self, systemd: SystemdProxy, name: str, part: Unit | None) -> _End | None:
-        if part is None:
-            return self._signalled.get(name)
-        if part.active_state != "inactive" or part.load_state != "loaded":
+        # Without `since`, systemd has loaded it again.
+        if part is None or (part.active_state == "inactive" and not part.since):
+            return self._signalled.get(name) if name in self._daemons else None
+        has_ended = part.active_state == "inactive"
+        if part.load_state != "loaded" or (not has_ended and name in self._daemons):
             return None
-        if not part.since:  # systemd has loaded it again.
-            return self._signalled.get(name)
         try:
-            found = await systemd.properties(name, ("Type", "TriggeredBy", _MAIN_EXIT, _ACTIVE_EXIT))
+            found = await systemd.properties(name, ("ActiveState", "Type", "TriggeredBy", _MAIN_EXIT, _ACTIVE_EXIT))
         except BusError as err:
             if err.name in (CLOSED, NO_REPLY):
                 raise
             return None
         # A socket or a timer starts its service again when there is work.
         if found.get("Type") == "oneshot" or found.get("TriggeredBy"):
+            return None
+        if found.get("ActiveState") != "inactive":  # Otherwise this read may have loaded it, without its socket.
+            self._daemons.add(name)
+        if not has_ended:
             return None
         if signalled := self._signalled.get(name):
             return _End(part.since, signalled.is_own_exit)

@@ -98,3 +98,16 @@ def test_a_daemon_that_its_socket_starts_again_may_exit(units: UnitFiles) -> Non
     units.head.systemctl("kill", part)
     units.wait(part, "inactive")
     assert units.head.api("GET", f"/head/service/{name}").data["service"]["state"] == "ready"
+
+
+def test_the_instance_for_one_connection_is_no_daemon(units: UnitFiles) -> None:
+    name = "clusterware-per-connection"
+    units.add("echo@", "ExecStart=cat\nStandardInput=socket\n", f"PartOf={name}.service", "", load=False)
+    socket = units.add("echo.socket", "[Socket]\nListenStream=127.0.0.1:7001\nAccept=yes\n", install="", load=False)
+    units.run(name, f"{GROUP}ExecStart=true\n", f"Wants={socket}")
+    wait_shown(units, name, "state", "ready")
+    for _ in range(2):
+        units.head.run("bash", "-c", "exec 3<> /dev/tcp/127.0.0.1/7001; echo >&3; read <&3; sleep 1")
+        wait_for(lambda: not units.head.systemctl("list-units", "--no-legend", "echo@*"), "the instance to end")
+        assert units.head.api("GET", f"/head/service/{name}").data["service"]["state"] == "ready"
+        assert units.finding(name) is None
