@@ -137,7 +137,7 @@ async def reach_limits(agent: Daemon, peer: Daemon) -> None:
 
 async def measure(directory: Path) -> None:
     config, *others = (configure(directory / str(number), number=number) for number in range(1, PEERS + 2))
-    config.write_text(config.read_text().replace("[files]\n", "[files]\nmin_age = 1s\nrecords_complete = yes\n"))
+    config.write_text(config.read_text().replace("[files]\n", "[files]\nmin_age = 1s\n"))
     with ready(config) as agent, contextlib.ExitStack() as stack:
         await report_rest(agent, "alone")
         peers = [stack.enter_context(ready(other)) for other in others]

@@ -147,7 +147,7 @@ def measure_store(store: str, scale: float, options: argparse.Namespace) -> str:
         add_common_files(site)
         for name in store.split("+"):
             ALL_STORES[name](site, scale)
-        config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\nrecords_complete = yes\n")
+        config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\n")
         with started_from_tree(config, options.tree) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
             return asyncio.run(measure_request(store, site, agent) if store in REQUESTS else measure(site, agent))

@@ -93,8 +93,7 @@ def main() -> int:
         add_software_roots(site, options.roots, options.software)
         site.write("tftpboot/pxelinux.0")
         site.write("images/rescue.golden")
-        settings = "[files]\nmin_age = 1s\nrecords_complete = yes\nkeep = tftpboot, *.golden\n"
-        config = configure(Path(directory, "head"), settings)
+        config = configure(Path(directory, "head"), "[files]\nmin_age = 1s\nkeep = tftpboot, *.golden\n")
         with started_from_tree(config, options.tree) as agent:
             assert agent.heard() == {"READY": "1"}, agent.log
             asyncio.run(measure(site, agent, options.idle, options.min_age))

@@ -27,7 +27,7 @@ NEEDED = {
     *(f"el9/Packages/tool{number}-2.rpm" for number in range(10)),
 }
 RETIRED = {"compute-2019.squashfs", "gpu-2021.squashfs", "el7/vmlinuz", "el7/Packages/tool-1.rpm"}
-_COMMAND = re.compile(r"(?m)(?:^ *|: )((?:cw-headctl (?:files|--all-heads)|chgrp|chmod|find|setfacl) .*)$")
+_COMMAND = re.compile(r"(?m)(?:^ *|: )((?:cw-headctl (?:files|--all-heads)|chgrp|chmod|find|setfacl|sh -c) .*)$")
 
 
 def fill_as_root(head):

@@ -49,8 +49,11 @@ def store(head, *names):
 
 
 def unused(head):
+    """The store is the site's, and so are its unreferenced files."""
     answer = head.api("GET", "/head/files/unused")
-    return [file["filename"] for file in answer.data] if answer.status == 200 else answer.body["code"]
+    if answer.status != 200:
+        return answer.body["code"]
+    return [file["filename"] for file in answer.body["meta"]["unmanaged"]["largest"]]
 
 
 def hears_all(head, heads):

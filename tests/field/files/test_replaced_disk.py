@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.booted.own_files import retire
 from tests.support.booted.spare_disks import spare_disks
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT, wait_for
@@ -148,6 +149,7 @@ def test_a_replaced_boot_directory_fails_and_stale_menus_stop_a_cleanup(site: He
     shell(site, f"mkdir -p {DATA}/tftp/pxelinux.cfg")
     start(site, site.store, f"scan_also = {DATA}/tftp\n[boot]\ndirectory = {DATA}/boot\nurl = http://head/boot\n")
     rescue = site.write(f"{site.store}/rescue.iso", b"\0rescue")
+    retire(site, rescue.name)
     wait_for(lambda: site.api("GET", "/head/files/unused").data, "files.min_age to pass")
     shell(site, REPLACE)
     site.write(f"{DATA}/tftp/pxelinux.cfg/default", "label rescue\n initrd http://head/rescue.iso\n")
