@@ -43,12 +43,16 @@ class ProviderSurvey:
         serving = [other for other, head in self._heads.members.heads.items() if head.version and not head.witness]
         if uid not in serving or len(serving) == 1:
             return None
-        sets, tables = await asyncio.gather(self._survey_sets(), asyncio.gather(*map(self._list_services, serving)))
+        substitute = min(other for other in serving if other != uid)
+        sets, tables = await asyncio.gather(
+            self._list_sets_at_risk(substitute), asyncio.gather(*map(self._list_services, serving))
+        )
         return find_last_boot_set(uid, sets) or find_last_service(uid, dict(zip(serving, tables, strict=True)))
 
-    async def _survey_sets(self) -> list[SetHeads]:
+    async def _list_sets_at_risk(self, substitute: str) -> list[SetHeads]:
+        """No set is at risk if the head `substitute` serves all."""
         try:
-            return await self._sets.survey()
+            return await self._sets.survey_unless_served(substitute)
         except Unavailable:  # The check of the quorum reports a database that cannot be read.
             return []
 

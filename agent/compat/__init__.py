@@ -1,1 +1,1 @@
-"""What exists only for the programs and the stored state of earlier releases."""
+"""Migrations of the state that earlier releases have stored."""

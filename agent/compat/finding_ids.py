@@ -22,7 +22,7 @@ _FORMER_WORDS = {
 
 
 def compute_former_id(finding: Finding) -> str:
-    """Return the ID that 0.3.0 and c16ca8e gave to a finding."""
+    """Return the ID under which a stored entry without items has a finding."""
     problem = _AMOUNT.sub("#", _EXTRA_DETAIL.sub("", _former_detail(finding)))
     text = f"{finding.check}\n{finding.subject}\n{problem}"
     return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()[:6]

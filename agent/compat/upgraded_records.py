@@ -26,14 +26,13 @@ from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, failed
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.records.record import Kind, Record
-from agent.records.record_store import SQLITE, Delete, RecordStore, split_into_commits
+from agent.records.record_store import Delete, RecordStore, split_into_commits
 from agent.records.sqlite.database_file import remove_database
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 
 _TOMBSTONE = cast("Kind", "tombstone")
 """The first release's record of a removed head."""
-_FIRST_VERSION = "0.2.0"
 
 
 @dataclass(slots=True)
@@ -147,8 +146,6 @@ class UpgradedRecords:
         return problems
 
     async def _delete_tombstones(self) -> None:
-        """Agents of the first release need them, so they stay while one may use this database."""
-        if self.store.backend == SQLITE or all(one.version != _FIRST_VERSION for one in self.members().heads.values()):
-            deletions = [Delete(_TOMBSTONE, record.uid) for record in await self.store.list_records(_TOMBSTONE)]
-            for batch in split_into_commits(deletions):
-                await self.store.commit(*batch)
+        deletions = [Delete(_TOMBSTONE, record.uid) for record in await self.store.list_records(_TOMBSTONE)]
+        for batch in split_into_commits(deletions):
+            await self.store.commit(*batch)

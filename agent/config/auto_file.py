@@ -19,7 +19,7 @@ AUTO_PATH = Path("/etc/clusterware-head-agent/head-agent.auto.ini")
 AUTO_BACKUP = Path(f"/etc/systemd/system/{SERVICE_UNIT}.d/head-agent.auto.ini.bak")
 """Counts if a playbook deletes the file. It is not in the state directory, which the agent can write."""
 IGNORE_BACKUP_MARK = ".ignore-auto-backup"
-"""In the state directory: the backup is that of another head. Earlier releases pass over hidden files there."""
+"""In the state directory: the backup is that of another head. The check for unknown state skips hidden files."""
 
 HEAD_UID = "head.uid"
 SSH_KEY = "auth.ssh_key"

@@ -23,8 +23,7 @@ def locate_auto(state: Path, key: str) -> str:
 
 def find_auto_keys(path: Path, text: str) -> dict[str, str]:
     """Return the values that the site's configuration has for the keys of head-agent.auto.ini. Raises ConfigError."""
-    parsed, _ = parse_file(path, text)
-    return select_auto_keys(parsed)
+    return select_auto_keys(parse_file(path, text))
 
 
 def find_auto_file(state: Path) -> Path:
@@ -39,8 +38,7 @@ def find_auto_file(state: Path) -> Path:
 
 
 def parse_auto(path: Path) -> ParsedFile:
-    parsed, _ = parse_file(path, read_text(path))
-    return parsed
+    return parse_file(path, read_text(path))
 
 
 def select_auto_keys(parsed: ParsedFile) -> dict[str, str]:

@@ -177,15 +177,20 @@ def _has(parser: configparser.ConfigParser, section: str, key: str) -> bool:
 
 
 def read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:
-    """Return base.ini if it can be read, whether it exists, and its path for messages."""
+    """Return base.ini if it can be read, whether it exists, and its path for messages.
+
+    Raises ConfigError if it is not UTF-8 text.
+    """
     path = config.head.base_ini
     credential = Path(env["CREDENTIALS_DIRECTORY"]) / "base.ini" if "CREDENTIALS_DIRECTORY" in env else None
     source = credential if credential and credential.exists() else path
     try:
         text = decode_text(source.read_bytes())
-    except (OSError, UnicodeError) as err:
+    except FormError as err:
+        raise ConfigError(f"{path}: cannot be read: {err}") from None
+    except OSError as err:
         exists = not isinstance(err, FileNotFoundError | NotADirectoryError)
-        return None, exists, f"{path} (which cannot be read: {getattr(err, 'strerror', None) or 'not UTF-8'})"
+        return None, exists, f"{path} (which cannot be read: {err.strerror})"
     if source == credential and text.startswith(ABSENT_CREDENTIAL):
         return None, False, f"{path} (which did not exist when the service started)"
     return BaseIni(path, text), True, str(path)
@@ -215,7 +220,7 @@ def find_base_uid(base: BaseIni, config: Config, origin: str) -> str | None:
 
 
 def find_base_root(base: BaseIni, key: str, origin: str) -> tuple[Path | None, str]:
-    """Return the store in base.ini. If that is ambiguous: the last path, with which version 0.2.0 ran, and why."""
+    """Return the store in base.ini. If that is ambiguous: the last path, which a head may already use, and why."""
     try:
         return _base_value(base.store, key, PATH, origin), ""
     except ConfigError as err:

@@ -1,4 +1,4 @@
-"""Keys that only the first release had. They give a warning, so that an upgrade does not stop the agent."""
+"""Retired keys. A file that has one gets a warning, so that an upgrade does not stop the agent."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class RetiredKeys:
 
     engine: str | None = None
     path: Path | None = None
-    """The SQLite file of the first release."""
+    """The SQLite file whose records are imported."""
     tombstone_ttl: float | None = None
     known_heads: tuple[str, ...] | None = None
     has_addresses: bool = False

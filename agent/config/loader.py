@@ -49,7 +49,7 @@ def load(
     and `auto` instead of head-agent.auto.ini.
     """
     env = os.environ if environ is None else environ
-    given, doubts = parse_file(path, read_text(path) if text is None else text)
+    given = parse_file(path, read_text(path) if text is None else text)
     stored: ParsedFile = {}
     auto_path = AUTO_PATH
     if auto is None:
@@ -97,7 +97,6 @@ def load(
         files=files,
         origins=origins,
         auto_lines={key: line for key, line in locate_keys(stored).items() if origins.get(key) == str(auto_path)},
-        doubts=tuple(doubts),
         peer_url=find_peer_url(base),
         store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
         is_platform_store=bool(root) or any(_is_within(files.root, store) for store in stores),

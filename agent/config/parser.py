@@ -44,15 +44,16 @@ def read_text(path: Path) -> str:
         if path in (CONFIG_PATH, AUTO_PATH, AUTO_BACKUP):
             return ""
         raise ConfigError(f"{path}: does not exist") from None
-    except (OSError, UnicodeDecodeError) as err:
-        why = getattr(err, "strerror", None) or "not UTF-8"
-        raise ConfigError(f"{path}: cannot be read: {why}", is_denied=isinstance(err, PermissionError)) from None
+    except OSError as err:
+        is_denied = isinstance(err, PermissionError)
+        raise ConfigError(f"{path}: cannot be read: {err.strerror}", is_denied=is_denied) from None
+    except FormError as err:
+        raise ConfigError(f"{path}: cannot be read: {err}") from None
 
 
-def parse_file(path: Path, text: str) -> tuple[ParsedFile, list[str]]:
-    """Return the values, and the warnings about them."""
+def parse_file(path: Path, text: str) -> ParsedFile:
+    """Return the values in the text of a file. Raises ConfigError."""
     found: ParsedFile = {}
-    doubts = []
     section = ""
     for entry in ini.scan(ini.split_lines(text), NAMES):
         where = f"{path}:{entry.first + 1}"
@@ -69,8 +70,6 @@ def parse_file(path: Path, text: str) -> tuple[ParsedFile, list[str]]:
             )
         kind = kind_of(section, name, where)
         value = _parse_entry(kind, entry.value, where, f"[{section}] {name}")
-        if kind.doubt and (doubt := kind.doubt(ini.clean_value(entry.value))):
-            doubts.append(f"{where}: [{section}] {name}: {doubt}")
         place, before = found[section].setdefault(name, (where, value))
         if before != value and kind is FILE_PATTERNS:  # In doubt, a file is kept.
             found[section][name] = f"{place} and {entry.first + 1}", before + value
@@ -79,7 +78,7 @@ def parse_file(path: Path, text: str) -> tuple[ParsedFile, list[str]]:
             raise ConfigError(
                 f"{where}: [{section}] {name}: appears twice, with another value in line {line}; keep one"
             )
-    return found, doubts
+    return found
 
 
 def locate_keys(parsed: ParsedFile) -> dict[str, str]:

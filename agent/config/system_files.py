@@ -38,7 +38,7 @@ ETCD_COPY_DROP_IN = Path(f"/etc/systemd/system/{ETCD_COPY_UNIT}.d/50-config.conf
 DROP_INS = (SERVICE_DROP_IN, SOCKET_DROP_IN, ETCD_DROP_IN, ETCD_COPY_DROP_IN)
 
 _HEADER = "This follows the agent's configuration. Written by `cw-headctl config apply`: change that, not this."
-"""As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
+"""Do not reword it: if the socket's file changes, an upgrade asks for a restart of the socket."""
 _ALLOWED = "# polkit allows: "
 """Begins the line of the service's drop-in from which the agent learns what the rule allows."""
 _DATA_DISK = "# With the whole disk writable, umount releases it."

@@ -56,8 +56,6 @@ class Config:
     """If base.ini does not determine which directory that store is: its path, with the reason."""
     root_doubt: str = ""
     """If `files.root` is only one of several readings of base.ini: the reason. Then no file is unused."""
-    doubts: tuple[str, ...] = field(default=(), compare=False)
-    """Warnings about values that may be meant otherwise."""
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Where each value that is not a default comes from, by `section.key`."""
     auto_lines: Mapping[str, str] = field(default_factory=dict, compare=False)
@@ -69,8 +67,8 @@ class Config:
 
     @property
     def warnings(self) -> list[Text]:
-        """What a check of the file says about retired keys, and about values that may be meant otherwise."""
-        return [*self.retired.warnings(), *self.doubts]
+        """What a check of the file says about retired keys."""
+        return list(self.retired.warnings())
 
     @property
     def boot_directory(self) -> Path | None:

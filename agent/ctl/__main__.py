@@ -11,7 +11,7 @@ from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
 from agent.ctl.commands.shared.options import DEFAULT_SOCKET
 from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 from agent.ctl.display.json_output import print_failure
-from agent.ctl.display.output import discard_output, print_error, print_usage_warning
+from agent.ctl.display.output import discard_output, print_error
 from agent.log.sanitize import sanitize_uncaught_exceptions
 
 _OBJECTS_PER_COLLECTION = 100_000
@@ -27,8 +27,6 @@ def main(words: list[str]) -> int:
     arguments = None
     try:
         arguments = parse_arguments(words)
-        for warning in arguments.warnings:
-            print_usage_warning(warning)
         from agent.ctl.cli.dispatch import run_command  # The help needs no HTTP client.
 
         return run_command(arguments)

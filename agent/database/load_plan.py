@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.base.text.advice import Message, ctl
-from agent.base.text.formatting import format_bytes
 from agent.base.text.forms import normalize_uid
 from agent.database.object_changes import compare_objects
-from agent.database.wire import FORMAT, LoadPlan, SavedRecord, SavedRecords
+from agent.database.sent_records import MAX_OBJECT_BYTES, OBJECT_TOO_LARGE, SentRecord, SentRecords
+from agent.database.wire import FORMAT, LoadPlan, SavedRecord
 from agent.files.objects.links import Target, pin_links
 from agent.images.references.use_marks import build_change_traces
 from agent.images.rollback.points import build_point
@@ -29,8 +29,6 @@ from agent.records.record_store import ABSENT, Put, split_into_commits
 VERSION = 1
 
 _MAX_ERRORS = 1000
-_MAX_OBJECT_BYTES = 2**20
-"""etcd accepts 1.5 MiB in one request."""
 
 Schemas = Mapping[Kind, RecordSchema]
 Change = tuple[Record | None, Record]
@@ -38,7 +36,7 @@ Change = tuple[Record | None, Record]
 
 
 def plan_load(
-    saved: SavedRecords, present: Sequence[Record], schemas: Schemas, now: datetime, boot_url: str | None = None
+    saved: SentRecords, present: Sequence[Record], schemas: Schemas, now: datetime, boot_url: str | None = None
 ) -> tuple[LoadPlan, list[list[Put]], list[Change]]:
     """Return the plan, the commits that perform it, and its changes. Raises InvalidValue with all faults."""
     if (saved.format, saved.version) != (FORMAT, VERSION):
@@ -87,19 +85,20 @@ def plan_load(
 
 
 def _read_objects(
-    records: Sequence[SavedRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
+    records: Sequence[SentRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
 ) -> dict[tuple[Kind, str], Record]:
     objects: dict[tuple[Kind, str], Record] = {}
-    errors = []
+    errors: list[FieldError] = []
     uids = {(str(one.kind), one.name): one.uid for one in before.values() if one.name}
-    uids |= {
-        (one.kind, name): normalize_uid(one.uid) for one in records if isinstance(name := one.body.get("name"), str)
-    }
+    uids |= {(one.kind, name): normalize_uid(one.uid) for one in records if (name := one.read_name()) is not None}
     for kind in OBJECT_KINDS:
-        for index, saved in enumerate(records):
-            if saved.kind != kind:
+        for index, sent in enumerate(records):
+            if sent.kind != kind:
                 continue
+            if len(errors) >= _MAX_ERRORS:
+                raise _refusal(errors)
             try:
+                saved = sent.parse()
                 record = _read_object(_resolve_links(saved, before.get((kind, saved.uid)), uids), before, schemas[kind])
             except InvalidValue as err:
                 errors += [FieldError(f"records[{index}].{fault.field}", fault.reason) for fault in err.field_errors]
@@ -163,9 +162,8 @@ def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], 
             schema.guard(old.body, body)
     except Conflict as err:
         raise InvalidValue(err.reason, fields=[FieldError("body", err.reason)]) from err
-    if len(msgspec.json.encode(body)) > _MAX_OBJECT_BYTES:
-        reason = f"is larger than {format_bytes(_MAX_OBJECT_BYTES)}"
-        raise InvalidValue(reason, fields=[FieldError("body", reason)])
+    if len(msgspec.json.encode(body)) > MAX_OBJECT_BYTES:
+        raise InvalidValue(OBJECT_TOO_LARGE, fields=[FieldError("body", OBJECT_TOO_LARGE)])
     return record
 
 

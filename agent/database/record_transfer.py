@@ -16,6 +16,7 @@ from agent.base.text.formatting import rfc3339
 from agent.database.backups import BackupManager
 from agent.database.load_plan import VERSION, Change, Schemas, plan_load
 from agent.database.object_changes import read_objects
+from agent.database.sent_records import SentRecords
 from agent.database.wire import FORMAT, LoadPlan, LoadResult, SavedRecord, SavedRecords
 from agent.files.missing_files import MissingFiles
 from agent.images.validation.change_warnings import new_files, warn_about_file
@@ -64,11 +65,11 @@ class RecordTransfer:
             records=[SavedRecord(record.kind, record.uid, record.body) for record in records],
         )
 
-    async def plan(self, saved: SavedRecords) -> LoadPlan:
+    async def plan(self, saved: SentRecords) -> LoadPlan:
         """Return what `load` would do. Raises InvalidValue."""
         return (await self._plan(saved))[0]
 
-    async def load(self, saved: SavedRecords, expected: str | None = None) -> LoadResult:
+    async def load(self, saved: SentRecords, expected: str | None = None) -> LoadResult:
         """Add and change objects, after a backup. With `expected`, only if that is still the plan's digest.
 
         Raises InvalidValue and Conflict (`busy`, `plan-changed`); then nothing has changed. A large load takes several
@@ -94,14 +95,11 @@ class RecordTransfer:
                     log.info("Records loaded", records=written, backup=backup.name)
             return LoadResult(plan, written, backup)
 
-    async def _plan(self, saved: SavedRecords) -> tuple[LoadPlan, list[list[Put]]]:
+    async def _plan(self, saved: SentRecords) -> tuple[LoadPlan, list[list[Put]]]:
         present = await read_objects(self._store)
         plan, commits, changes = await asyncio.to_thread(
             plan_load, saved, present, self._schemas, self._clock.now(), self._boot_url()
         )
-        for before, after in changes:
-            if after.kind is Kind.REPO:  # It refuses what an older head cannot read.
-                await self._schemas[after.kind].normalize(self._store, before.body if before else {}, after.body)
         return replace(plan, warnings=[*plan.warnings, *await self._warn_about_files(changes)]), commits
 
     async def _warn_about_files(self, changes: Sequence[Change]) -> list[str]:

@@ -5,26 +5,41 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.errors import Unavailable
+from agent.base.errors import NotFound, Unavailable
 from agent.base.state_file import PersistentState, read_or_empty
+from agent.base.text.advice import Message, ctl
 from agent.doctor.finding import Finding, Level
 
 _ID_LENGTH = 6
 """Hexadecimal digits of an ID."""
 
 FormerId = Callable[[Finding], str]
-"""Returns the ID that a finding had in earlier releases."""
+"""Returns the ID under which a stored entry without `items` has a finding: a hash of its sentence."""
 
 
 def compute_id(finding: Finding) -> str:
     """Return the ID of a finding. Findings that differ only in their items have the same one."""
     text = f"{finding.check}\n{finding.subject}\n{finding.cause}"
     return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()[:_ID_LENGTH]
+
+
+def with_id(finding: Finding) -> Finding:
+    """Return a warning or a failure with its ID. A finding that is OK has none."""
+    return finding if finding.level is Level.OK else dataclasses.replace(finding, id=compute_id(finding))
+
+
+class SourcedFinding(NamedTuple):
+    """A finding that has an ID, with all its items, and before any merge."""
+
+    source: str
+    """The name of the `DoctorCheck` that returned it."""
+    finding: Finding
 
 
 class IgnoredFinding(Struct, frozen=True):
@@ -36,36 +51,34 @@ class IgnoredFinding(Struct, frozen=True):
     source: str
     """The name of the `DoctorCheck` that returned it."""
     items: frozenset[str] | None = None
-    """None if an earlier release has stored the entry, under a former ID."""
-    former_ids: frozenset[str] = frozenset()
+    """None if the entry is stored under a `FormerId`."""
 
     def covers(self, finding: Finding) -> bool:
         """Return whether a finding with this ID is no worse, and about nothing new."""
         return finding.level.severity <= self.level.severity and set(finding.items) <= (self.items or set())
 
 
-def add_ignored(
-    ignored: Mapping[str, IgnoredFinding], finding: Finding, source: str, former_id: str | None
-) -> dict[str, IgnoredFinding]:
+def add_ignored(ignored: Mapping[str, IgnoredFinding], finding: Finding, source: str) -> dict[str, IgnoredFinding]:
     """Return the entries with one that covers `finding`, and all that its ID covered before."""
-    finding_id, level = compute_id(finding), finding.level
-    items, former_ids = frozenset(finding.items), frozenset([former_id] if former_id else [])
+    finding_id = compute_id(finding)
+    level = finding.level
+    items = frozenset(finding.items)
     if before := ignored.get(finding_id):
         level = max(level, before.level, key=lambda one: one.severity)
-        items, former_ids = items.union(before.items or ()), former_ids | before.former_ids
-    return {**ignored, finding_id: IgnoredFinding(level, finding.check, finding.subject, source, items, former_ids)}
+        items = items.union(before.items or ())
+    return {**ignored, finding_id: IgnoredFinding(level, finding.check, finding.subject, source, items)}
 
 
 def adopt_former(
     ignored: Mapping[str, IgnoredFinding], found: Sequence[Finding], former_id: FormerId
 ) -> dict[str, IgnoredFinding]:
-    """Move the entries of earlier releases to the IDs of their findings, with the present items."""
+    """Move the entries that are stored under a `FormerId` to the IDs of their findings, with the present items."""
     adopted = dict(ignored)
     for finding in found:
         if finding.id and (before := ignored.get(former := former_id(finding))) and before.items is None:
             adopted.pop(former, None)
             if finding.level.severity <= before.level.severity:
-                adopted = add_ignored(adopted, dataclasses.replace(finding, level=before.level), before.source, former)
+                adopted = add_ignored(adopted, dataclasses.replace(finding, level=before.level), before.source)
     return adopted
 
 
@@ -101,8 +114,9 @@ def filter_ignored(
 class IgnoredFindings:
     """The ignored findings of this head, by ID. They are on its disk, so they do not need the database."""
 
-    def __init__(self, state: PersistentState) -> None:
+    def __init__(self, state: PersistentState, former_id: FormerId | None = None) -> None:
         self._state = state
+        self._former_id = former_id
         self._ignored: dict[str, IgnoredFinding] | None = None
         self._is_saved = True
 
@@ -118,7 +132,33 @@ class IgnoredFindings:
         entry = (self._ignored or {}).get(finding.id or "")
         return entry is not None and entry.covers(finding)
 
-    async def save(self, ignored: dict[str, IgnoredFinding]) -> None:
+    async def add(self, finding_id: str, problems: Sequence[SourcedFinding], reported: Sequence[Finding]) -> Finding:
+        """Ignore all `problems` with an ID. Returns the finding that stands for them among the `reported` ones.
+
+        Raises NotFound, or Unavailable if the disk fails.
+        """
+        ignored = await self.load()
+        named = [problem for problem in problems if problem.finding.id == finding_id]
+        shown = [finding for finding in reported if finding.id == finding_id]
+        if not named or not shown:
+            reason = Message("there is no finding with the ID {}. Run: {}", finding_id[:20], ctl("status"))
+            raise NotFound(reason, code="no-such-finding")
+        for source, finding in named:
+            ignored = add_ignored(ignored, finding, source)
+        await self._save(ignored)
+        details = {problem.finding.detail for problem in named}
+        unmerged = [finding for finding in shown if finding.detail in details]
+        return unmerged[0] if unmerged else shown[0]
+
+    async def remove(self, finding_id: str) -> None:
+        """Count the findings with an ID again. Raises NotFound, or Unavailable if the disk fails."""
+        ignored = await self.load()
+        if finding_id not in ignored:
+            reason = Message("no finding with the ID {} is ignored. Run: {}", finding_id[:20], ctl("status"))
+            raise NotFound(reason, code="not-ignored")
+        await self._save({key: entry for key, entry in ignored.items() if key != finding_id})
+
+    async def _save(self, ignored: dict[str, IgnoredFinding]) -> None:
         """Replace the ignored findings. Raises Unavailable, and changes nothing, if the disk fails."""
         if ignored != await self.load() or not self._is_saved:
             await self._state.write(msgspec.to_builtins(ignored, order="deterministic"))
@@ -129,14 +169,16 @@ class IgnoredFindings:
         found: Sequence[Finding],
         incomplete: Collection[str],
         unknown: Collection[tuple[str, str]],
-        former_id: FormerId | None,
     ) -> None:
-        """Apply the result of a run of all checks."""
+        """Apply the result of a run of all checks.
+
+        `found` are its findings before the merge, so that one stays ignored while a lost quorum hides it.
+        """
         ignored = await self.load()
-        if former_id:
-            ignored = adopt_former(ignored, found, former_id)
+        if self._former_id:
+            ignored = adopt_former(ignored, found, self._former_id)
         remaining = filter_ignored(ignored, found, incomplete, unknown)
         try:
-            await self.save(remaining)
+            await self._save(remaining)
         except Unavailable:  # The next run tries again.
             self._ignored, self._is_saved = remaining, False

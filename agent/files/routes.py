@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from urllib.parse import parse_qsl
 
 from msgspec import UNSET
 
@@ -18,7 +19,7 @@ from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
 from agent.files.references.service import References
-from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
+from agent.files.references.texts.memory import DIGESTS_HEADER, READ_TEXTS, TextsAnswer
 from agent.files.references.texts.shared_search import SharedSearch, share_search
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
@@ -168,8 +169,10 @@ async def list_references(request: RequestContext, disks: Disks, references: Ref
 @Route(READ_TEXTS, RouteAccess.OTHER_HEAD, parameters=("known",), flags=("fresh",), has_transient_refusals=True)
 async def tell_texts(request: RequestContext, references: References) -> Result[TextsAnswer]:
     """Tell another head the words of the text files that are needed here. With `fresh`, after a new search."""
+    known = request.query_param("known")
+    digests = dict(parse_qsl(request.http.headers.get(DIGESTS_HEADER, "")))
     with _share_clients_search(request):
-        return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
+        return Result(await references.tell_texts(known, fresh=request.flag("fresh"), digests=digests))
 
 
 @Route(

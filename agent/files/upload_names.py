@@ -1,7 +1,7 @@
 """The names that the agent gives to uploaded files, such as `compute.content.5d41402a.9f86d081884c7d65`. Pure.
 
 The parts are the object's name, its field, a random number and the beginning of the file's checksum. So a record shows
-by `filename` and `chksum` alone that its file was uploaded, and needs no field that an earlier release would refuse.
+by `filename` and `chksum` alone that its file was uploaded, and needs no field for that.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from agent.base.clock import Clock
 from agent.base.state_file import PersistentState, StateSaver, Timestamp, read_or_empty
+from agent.base.text.formatting import rfc3339
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import HeadState
@@ -33,9 +34,9 @@ class _SavedLosses(Struct):
     times: dict[str, list[Timestamp]] = {}
     """By membership. They are times of the wall clock, because they must outlast a reboot."""
     first_stops: dict[str, Timestamp] = {}
-    """By uid. Agents before 0.10.0 ignore it."""
+    """By uid."""
     downtimes: dict[str, list[Timestamp]] = {}
-    """By membership, the recent first stops outside maintenance. Agents before 0.11.0 ignore it."""
+    """By membership, the recent first stops outside maintenance."""
 
 
 class LossHistory:
@@ -78,11 +79,15 @@ class LossHistory:
     def count_recent(self) -> dict[str, int]:
         """Return the losses within WINDOW, by uid. Heads in maintenance are left out."""
         uids = (self._detector.self_uid, *self._detector.peers)
-        return {
-            uid: len(_list_recent(self._state.times.get(self._membership_of(uid), []), self._clock.now()))
-            for uid in uids
-            if not self._detector.is_in_maintenance(uid)
-        }
+        return {uid: self._count_losses(uid) for uid in uids if not self._detector.is_in_maintenance(uid)}
+
+    def _count_losses(self, uid: str) -> int:
+        """Leave out what this head saw before it joined: the others send no heartbeats to a head that has left."""
+        now = self._clock.now()
+        own = self._detector.find_head(self._detector.self_uid)
+        joined = own.joined if own and own.joined and own.joined <= rfc3339(now) else ""
+        times = _list_recent(self._state.times.get(self._membership_of(uid), []), now)
+        return sum(rfc3339(datetime.fromtimestamp(time, UTC)) >= joined for time in times)
 
     def read_first_stop(self, uid: str) -> datetime | None:
         """Return when the last planned downtime of a head began."""

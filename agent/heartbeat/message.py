@@ -11,6 +11,10 @@ from msgspec import Meta, Struct
 from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.errors import BadRequest
 
+HEARTBEAT_PATH = "/head/heartbeat"
+"""A WebSocket. The client sends one heartbeat in each binary message, and the server sends nothing."""
+MAX_MESSAGE_BYTES = 64 * 1024
+"""With 15 heads, a heartbeat has about 700 bytes."""
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""
 
@@ -40,9 +44,9 @@ class HeartbeatMessage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     protocol: int = 1
     version: Annotated[str, Meta(max_length=100)] = ""
     restarts: Mapping[str, tuple[RunId, Age]] = {}
-    """Like `stopped`, for announced restarts. An overdue one is in both. Heads before 0.8.0 ignore it."""
+    """Like `stopped`, for announced restarts. An overdue one is in both."""
     crashed: bool = False
-    """The run before this one did not stop cleanly. Heads before 0.8.0 never send it."""
+    """The run before this one did not stop cleanly."""
 
 
 class _CoreMessage(Struct, frozen=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.base.api.endpoint import Endpoint
-from agent.heartbeat.channel import HEARTBEAT_PATH
+from agent.heartbeat.message import HEARTBEAT_PATH
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess

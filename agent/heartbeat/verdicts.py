@@ -45,7 +45,7 @@ class DownRecord(Struct, frozen=True):
     clean: bool = False
     """True if the head announced its stop."""
     restart: bool = False
-    """With `clean`: it announced a restart of its agent, which has failed. Heads before 0.11.0 ignore it."""
+    """With `clean`: it announced a restart of its agent, which has failed."""
 
 
 class _CachedRecord(NamedTuple):

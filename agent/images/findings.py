@@ -4,23 +4,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from agent.base.disks.disks import Disks
-from agent.base.errors import NotFound, Unavailable
+from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, ctl
 from agent.base.text.formatting import join_some
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import warning
+from agent.files.batches import batches
 from agent.files.file_entries import FileStat
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.roots.fields import select_booted
 from agent.files.references.service import References
-from agent.images.validation.file_roles import FileHeader, iter_roles, read_start
+from agent.images.validation.file_roles import FileHeader, FileRole, iter_roles, read_headers
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import RecordStore
 
 CHECK = "boot configurations"
+_HEADERS_PER_CALL = 20
+"""A check that times out loses those of its last call. Even a slow disk must read so many in time."""
 
 _FileVersion = tuple[int, int, int]
 """The inode, the size and the ctime of a file."""
@@ -41,8 +46,7 @@ class FileRoleCheck:
         """Return the finding. A file that is missing or cannot be read has its own."""
         try:
             objects = [record for kind in OBJECT_KINDS for record in await self._store.list_records(kind)]
-            booted = await asyncio.to_thread(select_booted, objects)
-            roles = list(iter_roles(record for record in booted if isinstance(record, Record)))
+            roles = await asyncio.to_thread(_list_booted_roles, objects)
             filenames = {role.filename for role in roles}
             files = await self._references.stat_targets(filenames) if filenames else {}
         except Unavailable:
@@ -69,14 +73,13 @@ class FileRoleCheck:
         versions = {filename: (file.inode, file.size, file.ctime) for filename, file in files.items()}
         # Forget all other files, so that the cache does not grow.
         self._headers = {version: self._headers[version] for version in versions.values() if version in self._headers}
-        for filename, version in versions.items():
-            if version in self._headers:
-                continue
-            try:
-                start, _ = await read_start(self._disks, self._root, filename)
-            except (NotFound, Unavailable):
-                continue
-            self._headers[version] = FileHeader.parse(start)
+        unread = [filename for filename, version in versions.items() if version not in self._headers]
+        with suppress(Unavailable):
+            for batch in batches(unread, _HEADERS_PER_CALL):
+                headers = await self._disks.store.attempt(
+                    f"use the file store {self._root}", partial(read_headers, self._root, batch)
+                )
+                self._headers |= {versions[filename]: header for filename, header in headers.items()}
         return {name: self._headers[version] for name, version in versions.items() if version in self._headers}
 
     async def _find_truncations(
@@ -92,3 +95,7 @@ class FileRoleCheck:
             if use.filename in truncations and files[use.filename].size < (use.size or 0):
                 del truncations[use.filename]
         return truncations
+
+
+def _list_booted_roles(objects: Sequence[Record]) -> list[FileRole]:
+    return list(iter_roles(record for record in select_booted(objects) if isinstance(record, Record)))

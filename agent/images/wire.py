@@ -87,7 +87,7 @@ class Share(Struct, frozen=True):
 
 
 class StoreUsageMeta(TypedDict):
-    """`has_entries` says that this agent answers GET /head/files/usage/entries."""
+    """`has_entries` is always true. The `cw-headctl` of 0.16.0 reads it."""
 
     has_entries: NotRequired[bool]
     caveats: NotRequired[Caveats]

@@ -61,7 +61,6 @@ class HeadManagedFields(Struct):
     peer_url: Annotated[str | None, Meta(description="The peer URL of its etcd member")] = None
     maintenance: Annotated[str | None, Meta(description="Until when the head is in maintenance")] = None
     host_name: Annotated[str, Meta(description="The host name of its machine")] | UnsetType = UNSET
-    """It is left out instead of null, because a head before 0.4.0 refuses it in a PUT."""
 
 
 def _check_addresses(addresses: tuple[str, ...]) -> tuple[str, ...]:

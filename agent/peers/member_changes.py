@@ -1,7 +1,7 @@
 """Changes of the members: the head that makes one records who did it, and every head logs it.
 
 The latest changes are a field of the cluster's record, because the record of a head that is gone can tell nothing. A
-head before 0.6.0 keeps that field, and neither shows nor extends it. So a change may have no entry.
+change may have no entry, because a stored cluster can be older than that field.
 """
 
 from __future__ import annotations

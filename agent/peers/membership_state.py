@@ -52,7 +52,7 @@ class OwnMembership(Struct, frozen=True, kw_only=True):
     cluster: str
     id: str
     is_join_recorded: bool
-    """A complete list of changes must have this join. The first head has none, and a head before 0.6.0 wrote none."""
+    """A complete list of changes must have this join. False for the first head, and a join before that list."""
     has_one_partner: bool
     key_sha256: str | None = None
     """The key that this head uses now."""

@@ -1,6 +1,6 @@
 """The index of names that the database stores with each object: its words, and paths that begin with "/".
 
-Earlier releases delete by these names, so they must not change. This release decides by the graph
+These names are a stored form, so they must not change. What is unused is decided by the graph
 (`agent.files.references`). It uses such names only for what an object named before a change, and as hints for a scan.
 """
 

@@ -76,7 +76,7 @@ class RecordSchema:
     checks: Mapping[str, FieldCheck] = field(default_factory=dict)
     """Further checks by field."""
     limits: Mapping[str, Callable[[Any], None]] = field(default_factory=dict)
-    """Checks by field that only a new value must pass, because an earlier release may have stored a larger one."""
+    """Checks by field that only a new value must pass, because a stored one may be larger."""
     normalize: Callable[[RecordStore, Body, Body], Awaitable[Body]] = _keep_body
     """Gets the body before and after a change, and returns the body to store. Raises InvalidValue."""
     guard: Guard = allow_change

@@ -50,7 +50,7 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         paused=lambda unit: bool(supervisor.restarter.pauses.reason(unit)),
         awaits_client=supervisor.states.awaits_client,
         was_stopped=supervisor.states.was_stopped,
-        on_failure=supervisor.restarter.wake.set,
+        on_failure=supervisor.restarter.run_soon,
         on_result=supervisor.states.refresh,
     )
     journals = JournalStreams(user_units=live.mode.systemd is SystemdAccess.USER)

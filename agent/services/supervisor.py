@@ -33,7 +33,6 @@ from agent.services.restart.policy import DecisionType
 from agent.services.restart.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, SavedStateFile
 from agent.services.state.facts import Health
-from agent.services.state.slow_stops import SLOW_STOP
 from agent.services.state.unit_status import OWN_UNIT, is_up
 from agent.services.table.tracker import StateTracker
 from agent.services.table.units import UnitTable
@@ -59,7 +58,15 @@ _INTERVAL = 30.0
 
 
 class Supervisor:
-    """The coordinator of this folder. It passes systemd's events and the API's requests to the other parts."""
+    """The coordinator of this folder. It passes systemd's events and the API's requests to the other parts.
+
+    Each part updates its own state:
+
+    - `table` has the units as systemd reports them.
+    - `restarter` decides about automatic restarts.
+    - `states` makes the row of each service from what the other parts know, and `events` publishes the rows.
+    - `_saved` has what survives a restart of the agent, and `_exit_log` logs why a service has ended.
+    """
 
     def __init__(
         self,
@@ -83,7 +90,6 @@ class Supervisor:
         self._manager = manager
         self._live = live
         self._check_config = check_config
-        self._clock = clock
         self._loops = loops
         self._loop = loops.add("services", _INTERVAL)
         self._saved = SavedStateFile(state_file)
@@ -123,11 +129,10 @@ class Supervisor:
             self.restarter,
             self._request_runner.is_busy,
         )
-        self._start_jobs: dict[str, int] = {}
-        """The id of the last job that has started or reloaded each unit."""
         self._table_json = b""
         self._table_json_revision = -1
-        self._first_snapshot = asyncio.Event()
+        self._ready = asyncio.Event()
+        """Set by the first snapshot, or when it is clear that none will come."""
 
     @property
     def problem(self) -> Text | None:
@@ -154,7 +159,7 @@ class Supervisor:
 
     async def wait_until_ready(self) -> None:
         """Wait until all units have been read once, or until it is clear that they cannot be read."""
-        await self._first_snapshot.wait()
+        await self._ready.wait()
 
     async def run(self) -> None:
         """Follow systemd and apply the restart policy, until cancelled."""
@@ -168,7 +173,7 @@ class Supervisor:
                 group.create_task(run_forever(self._exit_log.run))
         finally:
             self.restarter.cancel_timer()
-            self.states.change_log.close()
+            self.states.close()
 
     def begin_stop(self) -> None:
         """End the wait for running requests. The agent finishes them after its restart."""
@@ -179,7 +184,7 @@ class Supervisor:
         patterns = self._live.config.services.patterns
         selection = [*map(full_name, patterns), *find_known_aliases(patterns).values()]
         self._manager.select_units(selection, seen_before=self._saved.unit_names)
-        self.restarter.wake.set()
+        self.restarter.run_soon()
 
     async def parse_request(self, body: Mapping[str, Any]) -> ActionRequest:
         """Parse and check a request for actions. Raises InvalidValue, or Unavailable without systemd."""
@@ -199,7 +204,7 @@ class Supervisor:
         results: dict[str, list[ActionResult]] = {}
         if others:
             results = await self._request_runner.run(request.actions, others)
-            self._record_caller(results, caller)
+            self.states.on_actions_done(results, caller)
         if request.includes_agent:
             succeeded = not any(result.result.is_failure for result in chain.from_iterable(results.values()))
             results[OWN_UNIT] = [
@@ -211,13 +216,6 @@ class Supervisor:
             self._service_result(name, results[name], left_out=name in request.left_out)
             for name in (*request.units, *request.left_out)
         ]
-
-    def _record_caller(self, results: Mapping[str, Sequence[ActionResult]], caller: Text) -> None:
-        for name, steps in results.items():
-            unit = self._units.get(name)
-            has_stopped = any(step.action is ServiceAction.STOP and step.changed for step in steps)
-            if has_stopped and unit is not None and not is_up(unit):
-                self.states.stopped_by[name] = caller
 
     def _service_result(self, name: str, results: list[ActionResult], *, left_out: bool) -> ServiceResult:
         self.states.refresh(name)
@@ -258,9 +256,7 @@ class Supervisor:
         if self.paused_until != before:
             log.info("Restarts paused" if seconds else "Restarts resumed", unit=units, seconds=seconds)
         self.states.refresh()
-        self.restarter.wake.set()
-        if seconds:
-            self.restarter.wake_within(seconds)
+        self.restarter.on_pause_changed(seconds)
         return units
 
     @property
@@ -291,18 +287,13 @@ class Supervisor:
     async def _run_once(self) -> None:
         if self.table.is_connected:
             try:
-                await self.restarter.propagated_stops.examine(lambda unit: self.states.assess(unit).should_run)
+                await self.restarter.examine_stops(lambda unit: self.states.assess(unit).should_run)
                 await self._permissions.read()
                 await self.restarter.run_once(self._units)
             finally:
                 self.states.refresh()
                 for unit in self._units.values():
-                    self._wake_for_slow_stop(unit)
-
-    def _wake_for_slow_stop(self, unit: Unit) -> None:
-        """Have the table refreshed when a stop becomes slow. No signal marks that moment."""
-        if 0 < (elapsed := self.states.time_in_state(unit, "deactivating")) < SLOW_STOP:
-            self.restarter.wake_within(SLOW_STOP - elapsed)
+                    self.states.watch_slow_stop(unit)
 
     def _start_restart(self, name: str, cause: str) -> None:
         task = self._request_runner.start_restart(name, partial(self._restart, name, cause))
@@ -325,26 +316,32 @@ class Supervisor:
                 result = await self.action_runner.run(action, name, timeout, replace=False)
         except AgentError:
             return  # the next `run_once` decides again
+        self._on_restart_result(name, action, result)
+
+    def _on_restart_result(self, name: str, action: ServiceAction, result: ActionResult) -> None:
         if result.result is ActionStatus.TIMEOUT:
             self.restarter.on_timeout(name)
+        is_skipped_restart = action is ServiceAction.RESTART and result.result is ActionStatus.SKIPPED
         # Programs wait for the result of each restart, also in a crash loop. The back-off keeps these lines rare.
         if result.result is ActionStatus.DONE:
             log.info("Unit started again", unit=name, took=result.took)
-        elif result.result is not ActionStatus.SKIPPED or action is ServiceAction.START:
-            self.states.start_errors[name] = result.explanation or str(result.result)
+        elif not is_skipped_restart:
+            self.states.on_restart_failed(name, result)
             reason = Worded(Message.of(result.explanation)) if result.detail else None
             log.warning("Unit could not be started again", unit=name, reason=reason)
         self.states.refresh(name)
 
     def _on_event(self, event: UnitEvent) -> None:
+        """Update the parts, and publish the rows that follow from their new state."""
+        self._update_parts(event)
+        self.events.on_event(event)
+
+    def _update_parts(self, event: UnitEvent) -> None:
         match event:
-            case UnitSnapshot(units, booted_at=booted_at, triggers=triggers):
-                self.states.triggers = triggers
-                for name in self._permissions.forget_refusals():
-                    self.states.start_errors.pop(name, None)
-                self._on_snapshot(units, booted_at)
+            case UnitSnapshot():
+                self._on_snapshot(event)
             case TriggersChanged(triggers):
-                self.states.update_triggers(triggers)
+                self.states.on_triggers_changed(triggers)
             case UnitChanged(unit):
                 self._update_unit(unit)
             case UnitRemoved(name):
@@ -353,67 +350,61 @@ class Supervisor:
                 self.table.on_disconnected(event)
                 self.restarter.on_disconnected()
                 if event.todo:  # No snapshot comes until an operator acts, so the start of the agent must not wait.
-                    self._first_snapshot.set()
+                    self._ready.set()
             case SystemdSilent():
                 self.table.on_silence(event)
                 self.states.refresh()
-            case JobEnded(name, result):
-                self.restarter.propagated_stops.on_job_ended(event)
-                self._on_job_ended(name, result)
-        self.events.on_event(event)  # Last, because the rows are made from what the other parts now know.
+            case JobEnded():
+                self._on_job_ended(event)
 
-    def _on_job_ended(self, name: str, result: str) -> None:
-        unit = self._units.get(name)
-        # The event lacks the job's type. Unless the job has started or reloaded the unit, assume a stop.
-        if unit is not None and unit.has_ended and result == "done" and unit.job_id != self._start_jobs.get(name):
+    def _on_job_ended(self, job: JobEnded) -> None:
+        unit = self._units.get(job.unit)
+        if unit is not None and job.result == "done" and self.states.is_stop_job(unit):
             self._saved.record_stop(unit)
             self._update_unit(unit)
-        self.restarter.on_job_ended(name, result, unit)
+        self.restarter.on_job_ended(job, unit)
 
-    def _on_snapshot(self, units: Sequence[Unit], booted_at: int) -> None:
-        is_first = not self._first_snapshot.is_set()
-        is_after_boot = False
-        if is_first:
-            # This must precede `_update_unit`, which would restore the stops of the previous boot.
-            is_after_boot = self._saved.detect_reboot(booted_at, self._clock.now().timestamp())
-            self.restarter.load_restart_times()  # Only now: a reboot discards them.
-            log.info("Services read", units=len(units), up=sum(map(is_up, units)))
+    def _on_snapshot(self, snapshot: UnitSnapshot) -> None:
+        self.states.on_snapshot(snapshot.triggers)
+        if self._ready.is_set():
+            self._replace_units(snapshot.units, is_after_boot=False)
         else:
-            for name in self._units.keys() - {unit.name for unit in units}:
-                self._remove_unit(name)
+            self._on_first_snapshot(snapshot)
+        self.restarter.run_soon()
+
+    def _on_first_snapshot(self, snapshot: UnitSnapshot) -> None:
+        """Continue where the last agent has stopped. Only the time of the boot tells which saved state is valid."""
+        is_after_boot = self.restarter.restore(snapshot.booted_at)
+        log.info("Services read", units=len(snapshot.units), up=sum(map(is_up, snapshot.units)))
+        self._replace_units(snapshot.units, is_after_boot=is_after_boot)
+        self._request_runner.resume_interrupted(self._units.get)
+        self._ready.set()
+
+    def _replace_units(self, units: Sequence[Unit], *, is_after_boot: bool) -> None:
+        has_missed_signals = not self.table.is_connected
+        for name in self._units.keys() - {unit.name for unit in units}:
+            self._remove_unit(name)
         for unit in units:
             self._update_unit(unit)
-        if not self.table.is_connected:
-            self.restarter.dependency_failures.on_connected(self._units, is_after_boot=is_after_boot)
+        if has_missed_signals:
+            self.restarter.on_connected(self._units, is_after_boot=is_after_boot)
         self.table.on_connected()
-        if is_first:
-            self._request_runner.resume_interrupted(self._units.get)
-        self._first_snapshot.set()
-        self.restarter.wake.set()
 
-    def _update_unit(self, unit: Unit) -> None:
-        old = self._units.get(unit.name)
-        unit = self._saved.restore_stopped(unit)
-        unit = self._saved.restore_parts(unit)
+    def _update_unit(self, reported: Unit) -> None:
+        old = self._units.get(reported.name)
+        unit = self._saved.restore_parts(self._saved.restore_stopped(reported))
         self.table.put(unit)
-        if self._saved.record_run(unit) or unit.failed_parts or unit.stopped_parts:
-            self.restarter.wake.set()  # It saves the state.
-        if is_up(unit):
-            self.states.start_errors.pop(unit.name, None)
-        if unit.is_active or unit.active_state == "activating":
-            self.states.stopped_by.pop(unit.name, None)
-        if unit.active_state in ("activating", "reloading") and old and old.active_state != unit.active_state:
-            self._start_jobs[unit.name] = unit.job_id
-        self._wake_for_slow_stop(unit)
+        has_daemon_changed = self._saved.record_run(unit)
+        if has_daemon_changed or unit.failed_parts or unit.stopped_parts:
+            self.restarter.run_soon()  # It saves the state.
+        self.states.on_change(old, unit)
         self.restarter.on_change(old, unit)
-        self.states.crash_loops.on_change(old, unit)
         self._exit_log.on_change(old, unit)
 
     def _remove_unit(self, name: str) -> None:
         self.table.remove(name)
         self.restarter.forget(name)
         self._saved.forget(name)
-        self._start_jobs.pop(name, None)
         self.states.forget(name)
         self._exit_log.forget(name)
         log.info("Service vanished", unit=name)

@@ -15,7 +15,13 @@ from agent.config import LiveConfig
 from agent.web.access.authorization import Authorizer
 from agent.web.access.dev_refusals import adapt_error, advise_socket
 from agent.web.access.ignored_bodies import check_means_all
-from agent.web.access.request_checks import check_cross_site, check_expectation, check_http_version, check_query
+from agent.web.access.request_checks import (
+    check_cross_site,
+    check_expectation,
+    check_header_size,
+    check_http_version,
+    check_query,
+)
 from agent.web.access.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.web.cluster.access import ClusterAccess
 from agent.web.connections.connection import HttpConnection
@@ -125,6 +131,7 @@ def resolve_route(routes: RouteMap) -> Middleware:
 
     @web.middleware
     async def resolve(request: web.Request, handler: Handler) -> web.StreamResponse:
+        check_header_size(request)
         check_http_version(request)
         try:
             route = find_route(request.match_info, routes)

@@ -7,10 +7,9 @@ const $ = id => document.getElementById(id);
 // Takes the settled answer of GET /bootconfigs/sets, or nothing. Without a boot directory, the table is hidden.
 export function renderSets({ value, reason } = {}, nameOf) {
     const sets = (value?.data ?? []).filter(set => set.url), isBehind = set => Object.keys(set.behind).length > 0;
-    const hasFailed = reason && reason.code !== "no-such-path";
-    $("boot").hidden = !sets.length && !hasFailed;
+    $("boot").hidden = !sets.length && !reason;
     $("sets-size").textContent = sets.length ? `${sets.filter(set => !isBehind(set)).length} of ${sets.length} active on all heads` : "";
-    if (hasFailed)
+    if (reason)
         return render($("sets"), element("caption", {}, message(reason.message, reason.steps, nameOf)));
     sets.sort((a, b) => isBehind(b) - isBehind(a) || a.name.localeCompare(b.name));
     const rows = sets.slice(0, SHOWN).map(set => {

@@ -4,21 +4,8 @@ import { badge, button, confirm, element, message, renderTable, time } from "./e
 const LEVELS = ["failed", "warning", "ok"];
 const isAvailable = ({ state }) => state === "ready" || state === "idle";
 
-// An agent of 0.2 reports only whether a service is up.
-function withState(service) {
-    const isUp = service.status === "up";
-    return {
-        state: service.active_state === "active" ? "ready" : service.status,
-        reason: `${service.active_state} (${service.sub_state})`,
-        level: !isUp && service.should_run ? "failed" : "ok",
-        expected: isUp || service.should_run,
-        possible_actions: isUp ? ["restart", "stop"] : ["start"],
-        ...service,
-    };
-}
-
 export function renderServices(given, perform, nameOf) {
-    const services = given.map(withState);
+    const services = [...given];
     services.sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level) || a.name.localeCompare(b.name));
     const rows = services.map(service => ({
         isBad: service.level === "failed",

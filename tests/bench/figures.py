@@ -11,6 +11,12 @@ from collections.abc import Iterator, Mapping
 WORSE = 1.2
 """A figure is marked from so many times that of the release."""
 FIGURES = {
+    "backlog": {
+        "{}, s": r"^(quiet|busy): (#) s",
+        "{}: seconds of a core": r"^(quiet|busy): .* (#) s of a core",
+        "time, ratio": r"^ratio (#)",
+    },
+    "bodies": {"{}, s": r"^(.*): (#) s of CPU time", "{}, MiB": r"^(.*): # s of CPU time, (#) MiB more"},
     "boot": {"{}: until in force, s": r"^(\d+ boot configurations): median (#)"},
     "cluster": {"{}": r"^(\d+ heads: .*?)(?: \([\d.]+ MiB\))?: (?:median|p50) (-?#)(?:%| MiB| s)"},
     "copy": {
@@ -22,6 +28,7 @@ FIGURES = {
     "failed_units": {"{}, ratio": r"^(.*): baseline .* ratio (#)"},
     "footprint": {"{}, ratio": r"^([^,\n]*), \w+: baseline .* ratio (#)", "idle, % of a core": r"^idle CPU .*?: (#)%"},
     "memory": {"{}, MiB": r"^(\w[^,\n]*).*: (#) MiB$", "{}, % of a core": r"^(.*), at (#)% of a core"},
+    "objects": {"{}, s": r"^(\d+ images, [^:\n]*): (#) s"},
     "search": {
         "{}: first, s": r"^(\S+ x#): .* first (#) s",
         "{}: later, s": r"^(\S+ x#): .* later (#) s",

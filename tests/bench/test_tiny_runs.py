@@ -12,6 +12,8 @@ from tests.support.machine.store_files import put
 pytestmark = [pytest.mark.release, pytest.mark.rare, pytest.mark.booted]
 
 FIGURE_COUNTS = {
+    "backlog": 5,
+    "bodies": 44,
     "boot": 1,
     "cluster": 19,
     "copy": 5,
@@ -19,6 +21,7 @@ FIGURE_COUNTS = {
     "failed_units": 3,
     "footprint": 3,
     "memory": 9,
+    "objects": 8,
     "services": 1,
 }
 

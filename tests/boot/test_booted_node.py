@@ -15,7 +15,7 @@ from tests.support.booted.qemu_node import (
     refuse_one_download,
     serve_nodes,
 )
-from tests.support.heads.cluster import Cluster
+from tests.support.heads.cluster import Cluster, failing
 from tests.support.heads.head import wait_for
 
 pytestmark = [
@@ -68,7 +68,7 @@ def test_a_node_boots_the_upload_and_then_the_new_image_without_the_first_head(h
         first.run("cw-headctl", "images", "set", "compute", "--content", "/root/1", "--wait")
         first.run("cw-headctl", "images", "add", "other", "/root/0")
         swapped = ("--image", "other", "--kernel", "/root/initramfs", "--initramfs", "/root/kernel", "--wait")
-        assert "Nodes may not boot" in first.run("cw-headctl", "bootconfigs", "set", "compute", *swapped).stdout
+        assert "Nodes may not boot" in failing(first, "cw-headctl", "bootconfigs", "set", "compute", *swapped).stderr
         second.run("sh", "-c", f"rm $(grep -lF HdrS {second.store}/compute.kernel.*)")  # Only the first head has it.
         second.run("cw-headctl", "bootconfigs", "rollback", "compute", "--wait")
         heads.power_off(first)

@@ -27,8 +27,7 @@ from agent.boot.web_access import admit_command
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.lookups import read_local_users
 from agent.config.sections import BootConfig
-from agent.ctl.commands.objects.bootconfigs.results import BootconfigList
-from agent.ctl.commands.objects.bootconfigs.views import bootconfig_list
+from agent.ctl.commands.objects.bootconfigs.listing import BootconfigList, bootconfig_list
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head

@@ -189,7 +189,7 @@ async def delete_image(she, _):
     await she.run("images rm one --yes")
 
 
-async def change_as_an_older_head(she, _):
+async def change_without_a_point(she, _):
     record = await she.head.records.get_by_name(Kind.BOOTCONFIG, "compute")
     changed = replace(record, body=record.body | {"cmdline": "c"})
     await she.head.records.commit(build_put(BOOTCONFIGS, record.uid, changed.body, record.revision))
@@ -202,7 +202,7 @@ async def change_as_an_older_head(she, _):
         (overwrite_initramfs, "has other content"),
         (replace_image, "image one has other content"),
         (delete_image, "was deleted"),
-        (change_as_an_older_head, "earlier release"),
+        (change_without_a_point, "its last change is not recorded"),
     ],
 )
 async def test_a_rollback_that_cannot_restore_everything_changes_nothing(she, meanwhile, reason):

@@ -269,7 +269,7 @@ def test_systemd_refuses_only_an_etcd_that_certainly_skips_a_version(fresh: Call
     _install_stand_in(head, "/opt/my etcd", f"3.{minor}.0")
     assert starts(skipping)
     _install_stand_in(head, "/opt/my etcd", skipping)
-    assert not starts(f"3.{minor}.0")
+    assert not starts(f"3.{minor}.99")
 
     head.systemctl("start", UNIT)  # It finds no fault with its own program.
     wait_for(lambda: "/opt/my etcd is etcd" in head.run("cw-headctl", "doctor", check=False).stdout, "the finding", 60)

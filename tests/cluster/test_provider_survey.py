@@ -4,11 +4,13 @@ from contextlib import AsyncExitStack
 
 import pytest
 
+from agent.boot.wire import SERVED_SETS
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.systemd.units import UnitSnapshot
 from tests.support.agents.local_head import CLUSTER, QUICK, LocalHead, connected_heads
 from tests.support.ctl.running import unit
+from tests.support.fakes.memory_store import MemoryStore
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.release
@@ -71,3 +73,31 @@ async def test_the_last_boot_set_holds_its_head_but_hides_no_other_obstacle(tmp_
         await wait_until_up(one, two)
         assert await obstacle(one, one) == "last-boot-set"
         assert "bootconfigs show gpu" in (await one.ctl("heads", "ok-to-stop")).stdout
+
+
+async def test_one_other_head_that_serves_every_set_spares_the_rest_their_scan(tmp_path):
+    records = MemoryStore(backend="etcd")
+    async with AsyncExitStack() as stack:
+        heads = []
+        for number in (1, 2, 3):
+            settings = f"{QUICK}\n[boot]\ndirectory = {tmp_path}/boot{number}\n"
+            heads.append(
+                await stack.enter_async_context(LocalHead(tmp_path, number, settings, records=records).running())
+            )
+        one, two, three = heads
+        for head in heads:
+            await head.agent.registry.load()
+            (head.store / "kernel").write_bytes(bytes(100))
+            (head.store / "kernel").chmod(0o644)
+        await wait_until_up(*heads)
+        await one.data("POST", "/bootconfigs", {"name": "gpu", "kernel": {"filename": "kernel"}})
+        await wait_for(lambda: all((tmp_path / f"boot{number}/gpu").exists() for number in (1, 2, 3)))
+
+        assert await obstacle(one, one) is None
+        assert not three.agent.api.http_metrics.by_route[SERVED_SETS.path, "GET"].status_counts
+
+        (two.store / "kernel").unlink()
+        assert await obstacle(one, one) is None
+        assert two.agent.api.http_metrics.by_route[SERVED_SETS.path, "GET"].status_counts == {200: 2}
+        (three.store / "kernel").unlink()
+        assert await obstacle(one, one) == "last-boot-set"

@@ -178,7 +178,7 @@ def test_a_missing_file_is_refused(tmp_path: Path) -> None:
 def test_a_binary_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "x.ini"
     path.write_bytes(b"\xff\xfe\x00[head]")
-    with pytest.raises(ConfigError, match="not UTF-8"):
+    with pytest.raises(ConfigError, match="must be UTF-8"):
         load(path, {})
 
 

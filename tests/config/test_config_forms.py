@@ -87,12 +87,27 @@ def test_a_value_that_is_ambiguous_or_of_no_use_is_refused_with_its_line(text, c
         loaded(text)
 
 
-@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-8-sig"])
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-8-sig"])
 def test_comments_can_have_another_encoding(tmp_path, encoding):
     path = tmp_path / "head-agent.ini"
     path.write_bytes(f"# J\u00fcrgen\x85\r\n{HEAD}[files]\r\nmin_age = 2h # f\u00fcr\r\n".encode(encoding))
     config = load(path, {})
     assert (config.files.min_age, config.origins["files.min_age"]) == (7200, f"{path}:6")
+
+
+@pytest.mark.parametrize("name", ["head-agent.ini", "base.ini"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
+def test_a_file_in_utf_16_is_refused_even_if_it_begins_with_a_comment(tmp_path, name, encoding):
+    path = tmp_path / "head-agent.ini"
+    path.write_text(f"[head]\nuid = {'a' * 32}\nbase_ini = {tmp_path}/base.ini\n")
+    (tmp_path / name).write_text("# A comment", encoding)
+    with pytest.raises(ConfigError, match=f"^{tmp_path / name}: .*must be UTF-8"):
+        load(path, {})
+
+
+def test_base_ini_can_have_a_byte_order_mark_and_crlf(tmp_path):
+    config = with_base(tmp_path, f"\ufeff{APP}storage.path = /srv/store\n".replace("\n", "\r\n"))
+    assert config.files.root == Path("/srv/store")
 
 
 def with_base(tmp_path, base, own=""):

@@ -364,6 +364,8 @@ async def test_the_reserve_stops_a_fetch_and_the_replaced_file_stays(heads: list
     old.put(one)
     await old.record(one, two, image="compute")
     await old.arrives(two)
+    # The test has put the file there. It stays the site's unless the head sees it while an object names it.
+    assert (await outcomes(one, "verify"))[old.name]["state"] == "intact"
     await configured(two, reserve="100%")
     new.put(one)
     await new.record(one, two, image="compute")

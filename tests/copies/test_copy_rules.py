@@ -111,12 +111,11 @@ def test_what_several_objects_record_about_one_file():
 def test_which_heads_are_asked():
     heads = {uid: Head("", url="https://head", version="0.3.0") for uid in ("self", "suspect", "up", "down")}
     heads |= {
-        "old": Head("", url="https://head", version="0.2.0"),
         "witness": Head("", url="https://head", witness=True),
     }
     states = {uid: HeadStatus(HeadState(uid if uid in ("suspect", "down") else "up")) for uid in heads}
     ranked, skipped = rank_sources(ClusterMembers("c", "self", heads, {}, 1), states)
-    assert (ranked, set(skipped)) == (["up", "suspect"], {"down", "old"})
+    assert (ranked, set(skipped)) == (["up", "suspect"], {"down"})
 
 
 def test_an_address_does_not_open_the_route_that_sends_files():

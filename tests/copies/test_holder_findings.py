@@ -21,7 +21,6 @@ from agent.records.record_store import Put
 from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
-from tests.support.fakes.peers import answers
 from tests.support.machine.disks import DISKS
 
 CHECKSUM = "sha256:" + "0" * 64
@@ -143,24 +142,6 @@ async def test_a_slow_moment_during_a_fetch_ends_no_ignoring(heads: ThreeStores,
     heads.copies[ONE].is_slow = False
     heads.states |= {TWO: HeadState.UP, THREE: HeadState.UP}
     assert (await examiner.examine(local=True)).level is Level.OK
-
-
-async def test_a_file_that_an_old_head_may_have_is_no_failure(heads: ThreeStores) -> None:
-    heads.add("a", THREE)
-    heads.change(THREE, version="0.2.0")
-    heads.peers.heads[THREE] = answers([])
-    (finding,) = await status(heads, ONE)
-    assert (finding.level, finding.command) == (Level.WARNING, None)
-    assert "head3 could not be asked (its agent is older than 0.3.0)" in finding.detail
-
-
-async def test_an_old_head_that_lacks_a_file_is_named(heads: ThreeStores) -> None:
-    heads.add("a", ONE, TWO)
-    heads.change(THREE, version="0.2.0")
-    heads.peers.heads[THREE] = answers([{"filename": "a", "field": "content.filename"}])
-    (finding,) = await status(heads, ONE)
-    assert (finding.detail, finding.command) == ("head3 lacks 1 file: a (whole on head1, head2)", None)
-    assert finding.todo.startswith("its agent is older than 0.3.0, and fetches no file: upgrade it, or copy")
 
 
 async def test_a_sync_is_not_advised_for_a_directory(heads: ThreeStores) -> None:

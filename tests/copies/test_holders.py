@@ -47,7 +47,6 @@ async def test_each_head_has_lacks_or_has_damaged_a_file(heads: ThreeStores) -> 
         (lambda heads: heads.states.update({TWO: HeadState.DOWN}), "it is down"),
         (lambda heads: heads.states.update({TWO: HeadState.SUSPECT}), "it is suspect"),
         (lambda heads: heads.peers.away.update({TWO: "refused"}), "it did not answer"),
-        (lambda heads: heads.change(TWO, version="0.2.0"), "its agent is older than 0.3.0"),
         (lambda heads: setattr(heads.files[TWO].references, "away", "no"), "it answered with the error unavailable"),
         (lambda heads: heads.peers.heads.update({TWO: answers([1])}), "its answer is not valid"),
         (

@@ -133,7 +133,7 @@ async def test_records_are_saved_edited_and_loaded_and_a_restore_shows_the_way_b
     await operator.run("database", "save", str(file), status=ExitStatus.USAGE)
     saved = json.loads(await operator.run("database", "save", "-"))
     saved["records"].append({"kind": "repo", "uid": "7" * 32, "body": {"name": "extras"}})
-    file.write_text(json.dumps(saved), encoding="utf-16")
+    file.write_text(json.dumps(saved), encoding="utf-8-sig")
     plan = await operator.data("database", "load", str(file), "--dry-run", shape="database load --dry-run")
     assert [step["name"] for step in plan["steps"]] == ["extras"]
     backup = (await operator.data("database", "load", str(file), "--yes"))["backup"]

@@ -51,7 +51,7 @@ def test_wrong_arguments_of_each_command_are_data(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "words", ["heads --json", "--js services", "--json --all-heads files unused", "token ls --json"]
+    "words", ["heads --json", "--json services", "--json --all-heads files unused", "token ls --json"]
 )
 def test_an_unreachable_agent_is_data(tmp_path, words):
     assert failure(ctl(tmp_path / "none", *words.split()), ExitStatus.UNREACHABLE)["code"] == "unreachable"

@@ -12,6 +12,7 @@ import pytest
 
 from agent.base.text import advice
 from agent.base.text.advice import Message, Text
+from agent.base.text.head_names import name_heads
 from agent.ctl.display.errors import ExitStatus
 from agent.doctor.finding import Finding, failed, ok
 from agent.doctor.wire import DatabaseMember, HeadLine, MembersLine
@@ -53,7 +54,10 @@ def cluster(*findings: Finding, heads: dict[str, Any] = THREE_HEADS, broken: str
         members = MembersLine(
             3, 3, tuple(DatabaseMember(uid, voter=True, leader=uid == TWO, answers=True) for uid in list(heads)[:3])
         )
-        lines = tuple(HeadLine(uid, one["description"], one["state"], 2, 2, "0.3.0") for uid, one in heads.items())
+        names = name_heads(heads)
+        lines = tuple(
+            HeadLine(uid, one["description"], one["state"], 2, 2, "0.3.0", names[uid]) for uid, one in heads.items()
+        )
         return scripted_agent.ok(
             doctor_report(
                 FINE, *findings, uid=request.head or ONE, description="", version="0.3.0", heads=lines, members=members

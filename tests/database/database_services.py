@@ -13,6 +13,8 @@ from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
+from agent.database.sent_records import SentRecords, decode_load
+from agent.database.wire import SavedRecords
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import Put, RecordStore
@@ -81,3 +83,8 @@ class DatabaseServices:
 
     async def _note_restore(self) -> None:
         self.restored += 1
+
+
+def as_sent(saved: SavedRecords) -> SentRecords:
+    """Return a document as the route of a load passes it on."""
+    return decode_load(msgspec.json.encode({"saved": saved})).saved

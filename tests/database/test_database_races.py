@@ -12,11 +12,12 @@ from typing_extensions import override
 from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.database.backups import BackupManager
+from agent.database.sent_records import SentRecords
 from agent.database.wire import FORMAT, SavedRecord, SavedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup
-from tests.database.database_services import DatabaseServices, uid
+from tests.database.database_services import DatabaseServices, as_sent, uid
 from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
@@ -91,8 +92,8 @@ async def test_a_clean_works_in_a_full_database(tmp_path: Path, store: Interleav
     assert [action.action for action in result.performed] == ["compact"]
 
 
-def document(name: str) -> SavedRecords:
-    return SavedRecords(format=FORMAT, version=1, records=[SavedRecord("image", uid(2), {"name": name})])
+def document(name: str) -> SentRecords:
+    return as_sent(SavedRecords(format=FORMAT, version=1, records=[SavedRecord("image", uid(2), {"name": name})]))
 
 
 async def test_a_restore_excludes_a_removal_a_load_and_the_daily_backup(services: DatabaseServices) -> None:

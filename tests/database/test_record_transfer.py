@@ -16,9 +16,8 @@ from agent.database.wire import FORMAT, SavedRecord, SavedRecords
 from agent.files.references.roots.released_names import list_releases
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
-from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
-from tests.database.database_services import DatabaseServices, uid
+from tests.database.database_services import DatabaseServices, as_sent, uid
 from tests.support.examples import scale_examples
 from tests.support.machine.disks import DISKS
 
@@ -30,7 +29,7 @@ def image(number, name, **fields):
 
 
 def document(*records):
-    return SavedRecords(format=FORMAT, version=1, records=list(records))
+    return as_sent(SavedRecords(format=FORMAT, version=1, records=list(records)))
 
 
 @pytest.fixture
@@ -80,7 +79,7 @@ async def test_what_was_saved_loads_on_another_head(transfer, tmp_path):
     saved = msgspec.json.decode(msgspec.json.encode(await transfer.save()), type=SavedRecords)
     other = DatabaseServices(tmp_path / "other")
     there = RecordTransfer(other.store, SCHEMAS, other.backups, uid(8), other.clock)
-    assert (await there.load(saved)).written == 100
+    assert (await there.load(as_sent(saved))).written == 100
     assert (await there.save()).records == saved.records
 
 
@@ -130,30 +129,6 @@ async def test_objects_can_take_each_others_names(tmp_path_factory, names):
         assert [record.name for record in await head.store.list_records(Kind.IMAGE)] == list(order)
 
 
-async def test_a_load_writes_nothing_that_an_older_head_cannot_read(transfer, store):
-    await store.commit(Put(Kind.HEAD, uid(5), {"version": "0.3.0"}, None, ABSENT))
-    with pytest.raises(Conflict, match=r"runs 0\.3\.0"):
-        await transfer.load(document(image(1, "a"), SavedRecord("repo", uid(2), {"name": "r", "disable": [True]})))
-    assert await store.list_records(Kind.IMAGE) == []
-
-
-async def test_a_restore_writes_nothing_that_an_older_head_cannot_read(store, backups):
-    await store.commit(Put(Kind.REPO, uid(1), {"name": "r", "rhel_entitlement": "k3y"}, "r"))
-    with_key = await backups.create()
-    await store.commit(Put(Kind.REPO, uid(1), {"name": "r"}, "r"), Put(Kind.HEAD, uid(5), {"version": "0.3.0"}))
-    revision = (await store.get(Kind.REPO, uid(1))).revision
-    for step in (backups.plan_restore, backups.restore):
-        with pytest.raises(Conflict, match=r"rhel_entitlement of the repository r .* runs 0\.3\.0") as refusal:
-            await step(with_key.name)
-        assert refusal.value.code == "version"
-        assert "k3y" not in str(refusal.value.reason)
-    assert (await store.get(Kind.REPO, uid(1))).revision == revision
-    await backups.restore((await backups.create()).name)
-    await store.commit(Put(Kind.HEAD, uid(5), {"version": "0.4.0"}))
-    await backups.restore(with_key.name)
-    assert (await store.get(Kind.REPO, uid(1))).body["rhel_entitlement"] == "k3y"
-
-
 async def test_a_document_of_another_version_is_not_loaded(transfer):
     with pytest.raises(InvalidValue, match="version 2"):
-        await transfer.load(SavedRecords(format=FORMAT, version=2, records=[image(1, "a")]))
+        await transfer.load(as_sent(SavedRecords(format=FORMAT, version=2, records=[image(1, "a")])))

@@ -59,7 +59,7 @@ async def test_a_slow_disk_explains_neither_a_silent_agent_nor_a_head_that_is_do
 async def test_the_journal_has_the_disk_once_and_before_the_lost_quorum(clinic: Clinic) -> None:
     with log_lines() as lines:
         line = {"event": "Database has no quorum", "level": "warning"}
-        explain_etcd_log_line(clinic.doctor.note_etcd_timeout, lambda: True, line)
+        explain_etcd_log_line(clinic.doctor.timeout_causes.note_etcd_timeout, lambda: True, line)
     assert [one["cause"] for one in lines] == ["disk-slow"]
     lines = await clinic.runs(NO_QUORUM, NO_QUORUM)
     clinic.slow_disk = None

@@ -13,6 +13,7 @@ import pytest
 
 from agent.app.findings import check_configuration, check_dependency, check_journal, check_loops, check_static_files
 from agent.base.disks.usage import DiskUsage
+from agent.base.errors import NotFound
 from agent.base.jobs.loops import Loop, Loops
 from agent.base.state_file import JsonStateFile
 from agent.cluster.findings import DatabaseFacts, check_database
@@ -22,7 +23,7 @@ from agent.database.findings import check_backups
 from agent.doctor.configuration_findings import invalid_configuration
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Level
-from agent.doctor.ignored import IgnoredFindings
+from agent.doctor.ignored import IgnoredFindings, compute_id
 from agent.files.findings import (
     check_disk,
     check_incomplete_files,
@@ -208,10 +209,9 @@ def make_doctor(tmp_path, findings, stored=None):
         }
         path.write_text(json.dumps(entries))
     about = {"uid": "a", "description": "", "version": ""}
-    checks, ignored = [DoctorCheck("all", examine)], IgnoredFindings(JsonStateFile(DISKS, path))
-    return Doctor(
-        DISKS, Loops(DISKS), checks, lambda: about, StillClock(), ignored, check_timeout=60, former_id=compute_former_id
-    )
+    checks = [DoctorCheck("all", examine)]
+    ignored = IgnoredFindings(JsonStateFile(DISKS, path), compute_former_id)
+    return Doctor(DISKS, Loops(DISKS), checks, lambda: about, StillClock(), ignored, check_timeout=60)
 
 
 async def level(doctor):
@@ -224,18 +224,43 @@ async def test_a_stored_id_still_ignores_its_finding(tmp_path, released_id, id_t
     assert [(found.id, found.ignored) for found in report.findings] == [(id_today, True)]
     assert report.level is Level.OK
     restarted = make_doctor(tmp_path, [finding])
-    await restarted.unignore(released_id)
+    await restarted.unignore(id_today)
     assert await level(restarted) is finding.level
-    await restarted.ignore(released_id)
+    await restarted.ignore(id_today)
     assert await level(restarted) is Level.OK
+
+
+async def test_only_the_id_of_today_names_an_adopted_finding(tmp_path):
+    released_id, _, finding = RELEASED[0]
+    doctor = make_doctor(tmp_path, [finding], {released_id: finding})
+    with pytest.raises(NotFound):
+        await doctor.ignore(released_id)
+    with pytest.raises(NotFound):
+        await doctor.unignore(released_id)
+    assert await level(doctor) is Level.OK
+
+
+async def test_the_id_of_today_ends_an_entry_that_no_run_has_adopted_yet(tmp_path):
+    released_id, id_today, finding = RELEASED[0]
+    doctor = make_doctor(tmp_path, [finding], {released_id: finding})
+    await doctor.unignore(id_today)
+    assert await level(doctor) is finding.level
+
+
+async def test_a_stored_entry_with_a_list_of_former_ids_still_ignores_its_finding(tmp_path):
+    released_id, id_today, finding = RELEASED[0]
+    entry = {"level": finding.level, "check": finding.check, "subject": finding.subject, "source": "all"}
+    entry |= {"items": finding.items, "former_ids": [released_id]}
+    (tmp_path / "ignored-findings.json").write_text(json.dumps({id_today: entry}))
+    assert await level(make_doctor(tmp_path, [finding])) is Level.OK
 
 
 async def test_an_adopted_entry_has_the_items_of_that_moment(tmp_path):
     findings = [check_missing_files(5, "ab", "ab")]
-    doctor = make_doctor(tmp_path, findings, {(released_id := compute_former_id(findings[0])): findings[0]})
+    doctor = make_doctor(tmp_path, findings, {compute_former_id(findings[0]): findings[0]})
     assert await level(doctor) is Level.OK
     findings[:] = [check_missing_files(5, "a", "a")]
-    assert not (await doctor.ignore(released_id))[1]
+    assert not (await doctor.ignore(compute_id(findings[0])))[1]
     findings[:] = [check_missing_files(5, "ac", "ac")]
     assert await level(doctor) is Level.FAILED
 

@@ -94,7 +94,7 @@ def test_a_warning_about_a_timeout_follows_the_load(
     line = {"event": event, "level": level, "todo": "act"}
     with log_lines() as before:
         for _ in range(2):
-            explain_log_line(clinic.doctor.note_timeout, line)
+            explain_log_line(clinic.doctor.timeout_causes.note_timeout, line)
     assert [one["cause"] for one in before] == ["agent-starved"] * is_timeout
     assert ("todo" not in line) == is_timeout
 

@@ -34,7 +34,7 @@ def tables(routes: Sequence[Route]) -> str:
     objects = [route for route in routes if _OBJECT_PATH.fullmatch(route.path)]
     by_caller: dict[str, list[Route]] = {}
     for route in routes:
-        if route.access is not RouteAccess.OTHER_HEAD and not route.is_deprecated and route not in objects:
+        if route.access is not RouteAccess.OTHER_HEAD and route not in objects:
             by_caller.setdefault(_caller(route), []).append(route)
     sections = [_caller_section(caller, by_caller[caller]) for caller in sorted(by_caller)]
     return "\n\n".join([*sections, _objects_section(objects)])
@@ -60,7 +60,7 @@ def _objects_section(routes: Sequence[Route]) -> str:
 def _endpoint(route: Route) -> str:
     values = dict.fromkeys(route.flags, "1")
     values |= {name: "cluster" if name == SCOPE else "TEXT" for name in route.parameters}
-    query = "".join(f" `?{name}={value}`" for name, value in values.items() if name not in route.deprecated_parameters)
+    query = "".join(f" `?{name}={value}`" for name, value in values.items())
     return f"`{route.method} {route.path}`{query}"
 
 

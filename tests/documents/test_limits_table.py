@@ -49,6 +49,7 @@ from agent.web.connections import connection as connections
 from agent.web.connections import event_streams, transfers
 from agent.web.connections import limits as connection_limits
 from agent.web.request import context as request_context
+from agent.web.request.json_bodies import MAX_REPEATED
 from agent.web.request.plans import PLAN_OF_FILES_FACTOR
 from agent.web.request.token_claims import MAX_TOKEN_BYTES
 from agent.web.transfer import file_request, file_response
@@ -71,8 +72,13 @@ LIMITS = {
     "body with files to remove or delete, on the Unix socket": PLAN_OF_FILES_FACTOR,
     "response of another head, with `--head`, `--all-heads` or `scope=cluster`": MAX_RELAYED_BYTES,
     "backup in the body of a request": MAX_LIST_RESPONSE_BYTES,
+    "brackets, commas and colons that a body only repeats, in fields or file names": MAX_REPEATED,
     "concurrent bodies from clients with tokens": request_context.MAX_CONCURRENT_BODY_BYTES,
-    "header of a request": connections.MAX_BYTES_AHEAD,
+    "header of a request": (
+        connections.MAX_BYTES_AHEAD,
+        connections.MAX_HEADER_LINES,
+        connections.MAX_HEADER_LINE_BYTES,
+    ),
     "timeout for a body": request_context.BODY_TIMEOUT,
     "idle timeout of an upload": file_request.IDLE_TIMEOUT,
     "timeout of a download": (file_response.BLOCK_TIMEOUT, checksums.BLOCK_BYTES),

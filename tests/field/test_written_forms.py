@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import ssl
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -18,6 +16,7 @@ from agent.peers.head_record import HEADS
 from agent.services.findings import find_own_patterns
 from agent.tls.site_trust import client_context
 from tests.support.agents.daemon import WITHOUT_SERVICES, Daemon, configure, ready
+from tests.support.keys.pki import authority
 
 pytestmark = pytest.mark.release
 
@@ -69,9 +68,25 @@ async def test_keys_with_a_byte_order_mark_are_the_clean_ones(agent: Daemon, tmp
     (own,) = (await agent.data("GET", "/head/self")).values()
     for field in ("ca_pem", "ssh_public"):
         assert HEADS.checks[field](BOM + own[field].replace("\n", "\r\n")) == own[field]
-    for encoding in ("utf-8-sig", "utf-16"):
-        (ca := tmp_path / "ca.pem").write_text(f"# Büro\n{own['ca_pem']}", encoding, newline="\r\n")
+    ca = tmp_path / "ca.pem"
+    for comment in ("", "# Büro\n"):
+        ca.write_text(comment + own["ca_pem"], "utf-8-sig", newline="\r\n")
         assert client_context(ca).get_ca_certs(binary_form=True) == [ssl.PEM_cert_to_DER_cert(own["ca_pem"])]
+
+
+@pytest.mark.parametrize("between", ["", "\n", "# the second\n"])
+def test_no_certificate_of_a_bundle_is_lost(tmp_path: Path, between: str) -> None:
+    first = (authority("first").pem + between).encode()
+    second = authority("second").pem
+    bundle = tmp_path / "ca.pem"
+    bundle.write_bytes(first + second.encode("utf-8-sig"))
+    assert len(client_context(bundle).get_ca_certs()) == 2
+    for end in (b"\0", b"\0\n"):  # As a program in C may write a string, and as an editor saves that.
+        bundle.write_bytes(first + second.encode() + end)
+        assert len(client_context(bundle).get_ca_certs()) == 2
+    bundle.write_bytes(first + second.encode("utf-16"))
+    with pytest.raises(ssl.SSLError):
+        client_context(bundle)
 
 
 def test_the_default_services_are_known_without_their_suffix() -> None:
@@ -80,39 +95,22 @@ def test_the_default_services_are_known_without_their_suffix() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "rate", "warns"),
+    ("text", "rate"),
     [
-        ("100MB/s", 100 * 2**20, False),
-        ("100Mb/s", 12_500_000, True),
-        ("100Mbit/s", 12_500_000, False),
-        ("1 Gbit/s", 125_000_000, False),
-        ("100mbps", 12_500_000, False),
-        ("100MBps", 100 * 2**20, False),
-        ("100Kb/s", 64 * 1024, True),
-        ("100mb/s", 100 * 2**20, True),
-        ("100Mb", 100 * 2**20, True),
+        ("100MB/s", 100 * 2**20),
+        ("100Mb/s", 12_500_000),
+        ("100Mbit/s", 12_500_000),
+        ("1 Gbit/s", 125_000_000),
+        ("100mbps", 12_500_000),
+        ("100MBps", 100 * 2**20),
+        ("100Kb/s", 64 * 1024),
+        ("100mb/s", 100 * 2**20),
+        ("100Mb", 100 * 2**20),
     ],
 )
-def test_a_rate_in_bits_is_not_taken_for_bytes(tmp_path: Path, text: str, rate: int, *, warns: bool) -> None:
+def test_a_rate_in_bits_is_not_taken_for_bytes(tmp_path: Path, text: str, rate: int) -> None:
     config = load(tmp_path / "a.ini", {}, f"[head]\nuid = {'a' * 32}\n[files]\nfetch_rate = {text}\n")
-    assert (config.files.fetch_rate, bool(config.doubts)) == (rate, warns)
-
-
-@pytest.mark.parametrize("words", [("agent", "--check-config"), ("agent.ctl", "config", "check")])
-def test_a_check_says_how_a_rate_is_read(tmp_path: Path, words: tuple[str, ...]) -> None:
-    path = tmp_path / "a.ini"
-
-    def check(rate: str) -> tuple[int, str]:
-        path.write_text(f"[head]\nuid = {'a' * 32}\n[files]\nfetch_rate = {rate}\n")
-        done = subprocess.run(
-            [sys.executable, "-m", *words, "--config", path], capture_output=True, text=True, check=False
-        )
-        return done.returncode, done.stdout + done.stderr
-
-    status, output = check("100Mb/s")
-    assert "100Mb/s is read as bits, which is 11.9 MiB a second. Write 100MB/s for bytes, or 100Mbit/s" in output
-    plain_status, plain_output = check("100Mbit/s")
-    assert (plain_status, "is read as" in plain_output) == (status, False)
+    assert config.files.fetch_rate == rate
 
 
 async def test_a_permission_may_have_any_letter_case(agent: Daemon) -> None:

@@ -86,6 +86,14 @@ async def test_a_head_is_created_changed_and_deleted(http: aiohttp.ClientSession
     assert (status, answer["code"]) == (404, "not-found")
 
 
+async def test_a_record_as_the_last_release_shows_it_can_be_sent_back(http: aiohttp.ClientSession) -> None:
+    await ask(http, "POST", "/heads", body(PEER))
+    shown = (await ask(http, "GET", f"/head/{PEER}"))[1]["data"][PEER]
+    sent = {**shown, "description": "new", "generation": 1, "edition": 0, "joined_with": []}
+    status, answer, _ = await ask(http, "PUT", f"/head/{PEER}", sent)
+    assert (status, answer["data"][PEER]) == (200, {**shown, "description": "new"})
+
+
 async def test_the_list_has_states_and_the_quorum(http: aiohttp.ClientSession) -> None:
     status, answer, _ = await ask(http, "GET", "/api/v1/heads")
     assert status == 200

@@ -13,7 +13,6 @@ import aiohttp
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.compat.heartbeats import connect_to_old_head
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.heartbeat.sender import open_heartbeat
 from agent.records.record import Kind
@@ -113,7 +112,7 @@ async def ended(link: aiohttp.ClientWebSocketResponse) -> None:
 
 def connect(sender: LocalHead, to: LocalHead):
     """Open a connection as the agent of a head does."""
-    return open_heartbeat(sender.agent.peers, connect_to_old_head, to.uid)
+    return open_heartbeat(sender.agent.peers, to.uid)
 
 
 async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[LocalHead]) -> None:

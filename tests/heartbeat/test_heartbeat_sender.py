@@ -12,8 +12,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.compat.heartbeats import connect_to_old_head
-from agent.heartbeat.sender import SYN_TIMEOUT, open_channel
+from agent.heartbeat.sender import SYN_TIMEOUT, open_websocket
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
 from tests.support.agents.local_head import TIMEOUT
 from tests.support.keys.pki import authority
@@ -26,7 +25,7 @@ SYN_SENT = 2
 
 
 async def connect_sender(context, uid, url, ack_timeout):
-    async with open_channel(context, uid, url, ack_timeout, connect_to_old_head):
+    async with open_websocket(context, uid, url, ack_timeout):
         pass
 
 

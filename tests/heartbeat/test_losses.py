@@ -1,12 +1,14 @@
 """A head that is lost three times within an hour is reported, also while it is up."""
 
 import signal
+from datetime import timedelta
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from agent.base.text.formatting import rfc3339
 from agent.heartbeat.findings import check_losses
 from agent.heartbeat.losses import WINDOW, LossHistory
 from tests.heartbeat.test_failure_detector import Observer
@@ -117,6 +119,18 @@ def test_a_replacement_with_the_same_uid_inherits_no_losses():
     site.roster.now = members({PEER: replace(head(), joined="2030-01-01T00:00:00Z"), OTHER: head()})
     site.settle()
     assert site.history.count_recent()[PEER] == 0
+
+
+@pytest.mark.parametrize(("clock_error", "count"), [(timedelta(0), 1), (timedelta(days=365), 2)])
+def test_what_a_head_saw_before_it_joined_again_does_not_count(clock_error, count):
+    """The others stop their heartbeats to a head that leaves. A date of joining in the future must hide nothing."""
+    site = Site()
+    site.cut()
+    own = replace(head(), joined=rfc3339(site.clock.now() + clock_error))
+    site.roster.now = members({ME: own, PEER: head(), OTHER: head()})
+    site.settle()
+    site.cut()
+    assert site.history.count_recent()[PEER] == count
 
 
 async def test_a_restart_of_the_observer_neither_forgets_nor_repeats_a_loss():

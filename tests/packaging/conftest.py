@@ -8,13 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.releases.recorded import COMMITS
 from tests.support.booted import packages
 from tests.support.heads import Head, Heads, Host
 
 _NUMBERS = itertools.count(1)
-_OLDER = [pytest.param(commit, marks=pytest.mark.rare) for commit in reversed(COMMITS[1:-1])]
-"""The heads of the first release cannot join."""
 
 
 @pytest.fixture(scope="session")
@@ -64,12 +61,6 @@ def current() -> Path:
 def previous() -> Path:
     """The package of the previous version."""
     return packages.previous()
-
-
-@pytest.fixture(scope="session", params=["previous", *_OLDER])
-def earlier(request: pytest.FixtureRequest) -> Path:
-    """The package of each release whose heads can join those of this version."""
-    return packages.previous("" if request.param == "previous" else request.param)
 
 
 @pytest.fixture(scope="session")

@@ -1,13 +1,11 @@
-"""The values that `setup` of 0.7.0 wrote into a file that a playbook owns: through an upgrade, and back."""
+"""The values that `setup` of 0.7.0 wrote into a file that a playbook owns, through an upgrade."""
 
 import json
-import re
 
 import pytest
 
 from tests.support.booted import packages
-from tests.support.booted.installing import answering, dpkg, platform, use_fips_host_key
-from tests.support.documents import ROOT
+from tests.support.booted.installing import dpkg, platform, use_fips_host_key
 from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, UNIT, wait_for
 
@@ -29,12 +27,12 @@ def values_in_use(head):
     return {one["key"]: one["value"] for one in shown["settings"] if one["key"] in ("uid", "ssh_key", "client_port")}
 
 
-def wait_for_etcd_restart(head, pid, *, is_upgraded):
+def wait_for_etcd_restart(head, pid):
     """The releases differ in one setting of etcd, so a member restarts once. Returns its PID, or 0 without one."""
     if pid != "0":
         wait_for(lambda: head.show(ETCD, "MainPID") not in ("0", pid), "etcd's restart", 90)
         wait_for(lambda: head.show(ETCD, "ActiveState") == "active", "etcd to run", 90)
-        assert ("snapshot-count" in head.path(f"{STATE}/etcd.yaml").read_text()) == is_upgraded
+        assert "snapshot-count" in head.path(f"{STATE}/etcd.yaml").read_text()
         return head.show(ETCD, "MainPID")
     return pid
 
@@ -59,7 +57,7 @@ def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
     written = head.path(CONFIG).read_text()
 
     dpkg(head, current, "--force-confold")
-    etcd = wait_for_etcd_restart(head, etcd, is_upgraded=True)
+    etcd = wait_for_etcd_restart(head, etcd)
 
     assert head.path(CONFIG).read_text() == written
     assert head.run("stat", "-c", "%U %a", AUTO_CONFIG).stdout == "root 644\n"
@@ -69,28 +67,3 @@ def test_the_values_stay_when_their_keys_disappear(boot, current, head_is):
     assert not play(head)
     assert head.path(CONFIG).read_text() == SITE
     assert head.show(ETCD, "MainPID") == etcd
-
-    head.run("sh", "-c", re.search("cd /etc/.*", (ROOT / "docs/reference/older-releases.md").read_text())[0])
-    dpkg(head, released, "--force-confold")
-    etcd = wait_for_etcd_restart(head, etcd, is_upgraded=False)
-
-    assert answering(head) == "0.7.0"
-    assert values_in_use(head) == before
-    assert head.show(ETCD, "MainPID") == etcd
-
-
-def test_the_site_can_replace_each_value(boot, current):
-    head = boot()
-    platform(head)
-    dpkg(head, current)
-    head.run("ssh-keygen", "-qt", "ecdsa", "-N", "", "-f", "/etc/token 100%.key")
-    play(head)
-    assert play(head, f"{SITE}\n[etcd]\nclient_port = {ETCD_PORT}\n[auth]\nssh_key = /etc/token 100%.key")
-    assert not play(head)
-    assert values_in_use(head) == {"uid": head.uid, "ssh_key": "/etc/token 100%.key", "client_port": str(ETCD_PORT)}
-    assert "Kept [auth] ssh_key = /etc/token 100%.key" in head.run("cw-headctl", "setup").stdout
-    head.path("/etc/token 100%.key").unlink()
-    assert play(head)
-    assert values_in_use(head)["ssh_key"] == "/etc/ssh/ssh_host_ed25519_key"
-    head.path(AUTO_CONFIG).chmod(0o600)
-    assert f"chmod g+r {AUTO_CONFIG}" in head.run("cw-headctl", "config", "check", check=False).stderr

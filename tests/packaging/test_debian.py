@@ -41,7 +41,7 @@ def use(head: Head) -> None:
         head.run("cw-headctl", "services", action, SERVICE)
         assert head.systemctl("is-active", SERVICE, check=False) == found
     head.write(f"{head.store}/old.iso", "x")
-    wait_for(lambda: "old.iso" in head.run("cw-headctl", "files", "unused").stdout, "it to be old enough")
+    wait_for(lambda: "old.iso" in head.run("cw-headctl", "files", "unused").stderr, "it to be listed as the site's")
     head.systemctl("restart", UNIT)
     assert answering(head) == __version__
     doctor = head.run("cw-headctl", "doctor", check=False)

@@ -1,4 +1,4 @@
-"""Heads of an earlier release and of this version join each other, and work together."""
+"""Heads of the last release and of this version join each other, and work together."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ pytestmark = pytest.mark.release
 
 
 @pytest.fixture(scope="module")
-def cluster(bare, earlier, current):
+def cluster(bare, previous, current):
     """The new head has joined an old one, and a second old head has joined through the new one."""
     old, new, late = heads = bare.boot_all("old", "new", "late")
     for head in heads:
         platform(head, "[files]\nroot = /srv/store\n")
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(lambda head, deb: dpkg(head, deb, "--force-confold"), heads, (earlier, current, earlier)))
+        list(pool.map(lambda head, deb: dpkg(head, deb, "--force-confold"), heads, (previous, current, previous)))
     assert [answering(head) == __version__ for head in heads] == [False, True, False]
     made = Cluster(bare, [old])
     made.join(new, through=old)
@@ -61,15 +61,13 @@ def test_all_heads_write_and_report_only_the_versions(cluster):
 
 
 def test_the_menu_of_a_new_head_keeps_files_only_there(cluster):
-    old, new, late = cluster.heads
+    old, new, _ = cluster.heads
     files = [new.write("/srv/tftp/default", "APPEND ks=http://head/node.ks\n")]
     for head in (old, new):
         files.append(head.write("/srv/store/node.ks", "liveimg --url=http://head/menu.img\n"))
         files.append(head.write("/srv/store/menu.img", bytes(100)))
-    without_texts = {old.uid, late.uid} if answering(old) in ("0.2.0", "0.3.0", "0.4.0") else set()
-    unasked = new.api("GET", "/head/files/unused").body["meta"].get("unasked", [])
-    assert {head["uid"] for head in unasked} == without_texts
-    assert "unasked" not in old.api("GET", "/head/files/unused").body["meta"]
+    for head in (old, new):
+        assert "unasked" not in head.api("GET", "/head/files/unused").body["meta"]
     (use,) = new.api("GET", "/head/files/references?filename=menu.img").data
     assert (use["name"], use["guess"]) == ("/srv/tftp/default", True)
     assert not old.api("GET", "/head/files/references?filename=menu.img").data
@@ -78,7 +76,7 @@ def test_the_menu_of_a_new_head_keeps_files_only_there(cluster):
         file.unlink()
 
 
-def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
+def test_each_version_accepts_the_records_that_the_other_shows(cluster):
     old, new, _ = cluster.heads
     image = new.api("POST", "/images", {"name": "shown"}).data
     paths = {
@@ -91,21 +89,14 @@ def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
 
     for uid, path in paths.items():
         shown = new.api("GET", path).data[uid]
-        if answering(old) == "0.4.0" and uid == new.uid:
-            del shown["host_name"]  # That release refuses the field in its own record, too.
         answer = old.api("PUT", path, shown)
+        assert answer.status == 200, answer.body
+        answer = new.api("PUT", path, old.api("GET", path).data[uid])
         assert answer.status == 200, answer.body
     assert new.api("DELETE", paths[boot]).status == 200  # Its image has no file, which is a finding.
 
 
-def test_an_upload_reaches_the_old_heads_or_they_are_named(cluster):
-    if answering(cluster.heads[0]) == "0.2.0":
-        check_old_heads_are_named(cluster)
-    else:
-        check_files_are_copied_both_ways(cluster)
-
-
-def check_files_are_copied_both_ways(cluster):
+def test_uploads_are_copied_both_ways(cluster):
     for source in cluster.heads[:2]:
         name = f"from-{source.name}"
         source.write("/root/image", name)
@@ -115,23 +106,6 @@ def check_files_are_copied_both_ways(cluster):
         wait_for(lambda copies=copies: all(copy.exists() for copy in copies), "the copies", 60, 0.5)
         assert {copy.read_text() for copy in copies} == {name}
     wait_until_well(cluster)
-
-
-def check_old_heads_are_named(cluster):
-    """A head of 0.2.0 fetches no file."""
-    old, new, late = cluster.heads
-    new.write("/root/image", "content")
-    new.run("cw-headctl", "images", "add", "uploaded", "/root/image")
-    (file,) = new.path("/srv/store").glob("uploaded.*")
-
-    def lacking():
-        return {one["subject"] for one in problems(new) if one["cause"] == "head-lacks-files"}
-
-    wait_for(lambda: lacking() == {old.uid, late.uid}, "both old heads to be named", 60, 0.5)
-    late.write(f"/srv/store/{file.name}", "content")
-    wait_for(lambda: lacking() == {old.uid}, "the copy to be seen", 60, 0.5)
-    assert "/head/files/missing" not in old.journal()
-    new.run("cw-headctl", "images", "rm", "uploaded", "--yes")
 
 
 def test_a_new_head_rotates_its_ca_beside_old_ones(cluster):
@@ -150,12 +124,11 @@ def evict_and_rejoin(cluster, head, by):
         wait_for(lambda one=one: one.api("GET", "/readyz").status == 200, f"{one.name} to have its vote", 60)
 
 
-def test_each_version_evicts_and_leaves_the_other(cluster, earlier, previous):
+def test_each_version_evicts_and_leaves_the_other(cluster):
     old, new, late = cluster.heads
-    for head in (late, new):
-        if earlier == previous:  # With three heads, and then with two.
-            evict_and_rejoin(cluster, new, by=old)
-            evict_and_rejoin(cluster, old, by=new)
+    for head in (late, new):  # With three heads, and then with two.
+        evict_and_rejoin(cluster, new, by=old)
+        evict_and_rejoin(cluster, old, by=new)
         head.run("cw-headctl", "leave", "--yes", timeout=120)
         cluster.heads.remove(head)
         cluster.settled()

@@ -1,4 +1,4 @@
-"""Our cw-headctl, while the agent of an earlier release still runs."""
+"""Our cw-headctl, while the agent of the last release still runs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,36 @@ OK, FAILED, USAGE, DEGRADED = range(4)
 NEW = "/opt/new/usr/bin/cw-headctl"
 CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
 UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
-IN_BOTH = """\
+COMMANDS = """\
+database save /root/saved.json --force
+database load /root/saved.json --yes
+ca rotate
+services status clusterware-x
+services show clusterware-x
+services pause --all --for 1h
+services resume --all
+heads maintenance self --for 1h
+heads maintenance self --end
+files missing
+files references used.iso
+token ls
+database remove-backup $(cw-headctl database backup) --yes --force
+database restore $(cw-headctl database backup) --dry-run
+heads ok-to-stop
+images add image /etc/hostname
+bootconfigs add boot --image image --kernel /etc/hostname
+images
+images ls --unused
+images show image
+images prune --older-than 0 --dry-run
+bootconfigs
+repos
+files usage
+files verify
+files sync
+services logs clusterware-x
+files usage .
+files rm --recursive old.iso --dry-run
 status
 --all-heads status
 doctor
@@ -51,58 +80,7 @@ database migrate
 token --join
 config apply
 setup --yes""".splitlines()
-"""Commands for which both releases have the routes."""
-ONLY_C16CA8E = """\
-services status clusterware-x
-services show clusterware-x
-services pause --all --for 1h
-services resume --all
-heads maintenance self --for 1h
-heads maintenance self --end
-files missing
-files references used.iso
-token ls
-database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
-ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes", "ca rotate"]
-IN_NEITHER = ["database restore $(cw-headctl database backup) --dry-run"]
-SINCE_842A7BB6 = """\
-heads ok-to-stop
-images add image /etc/hostname
-bootconfigs add boot --image image --kernel /etc/hostname
-images
-images ls --unused
-images show image
-images prune --older-than 0 --dry-run
-bootconfigs
-repos
-files usage
-files verify
-files sync
-services logs clusterware-x""".splitlines()
-SINCE_782CBABA = ["files usage .", "files rm --recursive old.iso --dry-run"]
-HAS = {
-    "674b54b": ONLY_674B54B,
-    "c16ca8e": ONLY_C16CA8E,
-    "842a7bb6": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "6ac257f5": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "60125c55": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "12814135": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "6fcd1f09": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "c15d7057": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
-    "782cbaba": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "11c014f2": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "22de2b27": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "495157ef": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "0470ade8": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "871569f7": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "5572d31f": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-    "f9610c4c": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6, *SINCE_782CBABA],
-}
-"""What each release can do beside IN_BOTH. The groups above are named for the two builds of 0.2.0."""
-*OLDER, LAST = HAS
-RELEASES = [*(pytest.param(commit, marks=pytest.mark.rare) for commit in OLDER), LAST]
 REFUSED = [
-    "heads ok-to-stop",
     "leave --yes",
     "database recover --yes",
     "heads evict self --yes",
@@ -111,19 +89,18 @@ REFUSED = [
 ]
 
 
-def install_both(head, commit, current):
-    """Install a release, and unpack this version beside it."""
+def install_both(head, current):
+    """Install the last release, and unpack this version beside it."""
     platform(head, CONFIG)
-    dpkg(head, packages.previous(commit), "--force-confold")
+    dpkg(head, packages.previous(), "--force-confold")
     head.run("dpkg", "--extract", put(head, current), "/opt/new")
     head.run("/usr/bin/python3", "-m", "compileall", "-q", "/opt/new/usr/lib")  # Or else each command compiles it.
 
 
-@pytest.mark.parametrize("commit", RELEASES)
-def test_each_command_works_or_says_why_not(boot, current, commit):
+def test_each_command_works_or_says_why_not(boot, current):
     head = boot()
     head.write("/etc/systemd/system/clusterware-x.service", UNIT)
-    install_both(head, commit, current)
+    install_both(head, current)
     head.api("POST", "/repos", {"name": "r", "iso": {"filename": "used.iso"}})
     head.run("sh", "-c", "cd /srv/store && echo 1 | tee used.iso older.iso > old.iso && touch -d -2days *")
     wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == 2, "two unused files")
@@ -135,28 +112,20 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
             wrong.append((command, done.returncode, done.stderr[-300:]))
 
     head.write("/root/saved.json", '{"records": []}')
-    has = HAS[commit]
-    lacks = [command for command in (*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_782CBABA) if command not in has]
-    for command in lacks:
-        run(command, FAILED, USAGE, says="another version")
-    for command in has:
-        run(command, OK, DEGRADED)
     for command in REFUSED:
-        if command not in has:
-            run(command, FAILED, says="cannot ")
+        run(command, FAILED, says="cannot ")
     watched = head.run("sh", "-c", f"timeout 5 {NEW} services watch", check=False)
-    for command in IN_BOTH:
+    for command in COMMANDS:
         run(command, OK, DEGRADED)
 
     assert wrong == []
     assert ("clusterware-x" in watched.stdout, watched.stderr) == (True, "")
 
 
-@pytest.mark.parametrize("commit", RELEASES)
-def test_join_and_recover(boot, bare, current, commit):
+def test_join_and_recover(boot, bare, current):
     first, second = heads = boot(), boot()
     for head in heads:
-        install_both(head, commit, current)
+        install_both(head, current)
     first.api("POST", "/repos", {"name": "r"})
 
     command = first.run(NEW, "token", "--join", timeout=120).stdout.strip()

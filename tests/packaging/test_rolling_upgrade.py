@@ -1,4 +1,4 @@
-"""Upgrading a cluster of an earlier release, one head after the other."""
+"""Upgrading a cluster of the last release, one head after the other."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ evict_after = 2s
 
 
 @pytest.fixture(scope="module")
-def cluster(bare: Heads, earlier: Path) -> Iterator[Cluster]:
-    """Three heads with the package of an earlier release."""
-    with cluster_of(bare, earlier, "mixed1", "mixed2", "mixed3") as made:
+def cluster(bare: Heads, previous: Path) -> Iterator[Cluster]:
+    """Three heads with the package of the last release."""
+    with cluster_of(bare, previous, "mixed1", "mixed2", "mixed3") as made:
         yield made
 
 
 @contextmanager
-def cluster_of(bare: Heads, earlier: Path, *names: str) -> Iterator[Cluster]:
+def cluster_of(bare: Heads, previous: Path, *names: str) -> Iterator[Cluster]:
     heads = bare.boot_all(*names)
     made = Cluster(bare, heads[:1])
     for head in heads:
         platform(head, CONFIG)
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(lambda head: install(head, earlier), heads))
+        list(pool.map(lambda head: install(head, previous), heads))
     for head in heads[1:]:
         made.join(head)
     made.settled()

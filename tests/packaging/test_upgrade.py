@@ -93,13 +93,13 @@ def test_an_upgrade_drops_no_request_of_200_a_second(
     assert not [line for line in reported.stdout.splitlines() if line.startswith((f"{NAME}:", "To do"))]
 
 
-def test_an_earlier_release_opens_the_records_again(boot: Callable[[], Head], earlier: Path, current: Path) -> None:
+def test_the_last_release_opens_the_records_again(boot: Callable[[], Head], previous: Path, current: Path) -> None:
     head = boot()
     platform(head)
     dpkg(head, current)
     image = head.api("POST", "/images", IMAGE).data
 
-    apt(head, earlier, *KEEP)
+    apt(head, previous, *KEEP)
 
     assert answering(head) != __version__
     assert head.api("GET", f"/image/{image}").data[image]["name"] == "kept"

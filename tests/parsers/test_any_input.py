@@ -68,7 +68,7 @@ from agent.tls.peer_certificate import PeerCertificate
 from agent.tokens.ssh_keys import UnusableKey, parse_verification_key
 from agent.tokens.token_id import read_token_id
 from agent.web.cluster.forwarding import parse_operator
-from agent.web.request.context import parse_object
+from agent.web.request.json_bodies import parse_object
 from agent.web.request.token_claims import read_claims
 from agent.web.transfer.digests import parse_digests
 from agent.web.transfer.file_response import select_range
@@ -115,8 +115,6 @@ def use_setting(text):
         except ValueError:
             continue
         kind.format(value)
-        if kind.doubt:
-            kind.doubt(text)
         if kind is keys("api")["url"].metadata["kind"] and value:
             x509.DNSName(urlsplit(value).hostname or "")
         if kind is keys("check")["tcp"].metadata["kind"] and value:

@@ -82,16 +82,6 @@ async def test_the_description_follows_the_host_name_unless_an_operator_has_set_
     assert select_head({ME: msgspec.to_builtins(own)}, "NEW") == ME
 
 
-async def test_the_host_name_is_written_when_the_last_head_is_upgraded(
-    registry: HeadRegistry, store: MemoryStore
-) -> None:
-    await registry.publish_own_head(msgspec.structs.replace(OWN, host_name="me"))
-    for version, expected in (("0.3.0", None), ("0.4.0", "me")):
-        await store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "version": version}))
-        await registry.reconcile()
-        assert registry.members.heads[ME].host_name == expected
-
-
 async def test_an_unchanged_record_is_not_written(registry: HeadRegistry, store: MemoryStore) -> None:
     await registry.publish_own_head(OWN)
     before, members = store.revision, registry.members

@@ -83,22 +83,24 @@ def test_an_eviction_by_force_counts_only_among_two_heads(others, evidence):
 
 
 @pytest.mark.parametrize(
-    ("fields", "headers", "member_for", "evidence"),
+    ("fields", "report", "member_for", "evidence"),
     [
         ({}, {}, 60, Evidence.REMOVED),
         ({}, {}, FORWARDED_INTERVAL + ELECTION_TIME, Evidence.NONE),
         ({}, {}, MAX_QUORUM_LAG + 1, Evidence.REMOVED),
-        ({}, {"X-Stale": "0", "Date": "Thu, 01 Jan 2099 12:00:00 GMT"}, 60, Evidence.NONE),
+        ({}, {"has_quorum": False}, 60, Evidence.NONE),
         ({"store": "sqlite"}, {}, 60, Evidence.NONE),
         ({"cluster": "another"}, {}, 60, Evidence.OTHER_CLUSTER),
         ({"cluster": None}, {}, 60, Evidence.NONE),
-        ({"signature": "signed"}, {}, 60, Evidence.CONFIRMED),
-        ({"signature": "signed"}, {"X-Stale": "9"}, 60, Evidence.LISTED),
+        ({"membership": None}, {}, 60, Evidence.NONE),
+        ({}, {"is_listed": True}, 60, Evidence.CONFIRMED),
+        ({}, {"is_listed": True, "has_quorum": False}, 60, Evidence.LISTED),
     ],
 )
-def test_the_answer_of_a_head_without_reports(fields, headers, member_for, evidence):
-    data = {"uid": PEER, "cluster": CLUSTER, "store": "etcd", "version": "0.7.0", "ca_pem": "", **fields}
-    assert weigh_answer(own([JOIN]), PeerResponse(200, {"data": data}, headers), member_for) is evidence
+def test_the_answer_of_a_head_without_a_list_of_changes(fields, report, member_for, evidence):
+    data = {"uid": PEER, "cluster": CLUSTER, "store": "etcd", "version": "0.16.0", "ca_pem": ""}
+    data |= {"membership": {"is_listed": False, "has_quorum": True, **report}, **fields}
+    assert weigh_answer(own([JOIN]), PeerResponse(200, {"data": data}), member_for) is evidence
 
 
 @pytest.mark.parametrize(

@@ -4,13 +4,14 @@ import json
 
 import pytest
 
+from agent.base.api.endpoint import Endpoint
 from agent.base.api.json_codec import encode_json
 from agent.base.errors import AgentError
 from agent.base.text.advice import Message, ctl
 from agent.cluster.join.client import _decode_answer
-from agent.copies.fetch.sources import _refusal
 from agent.heartbeat.sender import _refusal_error
 from agent.peers.messages import PeerResponse
+from agent.peers.typed_requests import UselessAnswer, ask
 from tests.support.agents.local_head import connected_heads
 from tests.support.keys.pki import authority, certificate
 from tests.support.logs import log_lines
@@ -35,9 +36,10 @@ async def test_the_error_of_a_member(tmp_path, padding):
         await first.know(second, url=there.url, ca_pem=ca.pem, key_sha256=None)
         directed = f"cw-headctl --head {second.uid} files empty-trash"
         peers = first.agent.peers
-        assert directed in _refusal(await peers.request(second.uid, "GET", "/job")).reason
+        with pytest.raises(UselessAnswer, match=directed):
+            await ask(peers, second.uid, Endpoint("GET", "/job"))
         async with peers.stream(second.uid, "/content", {}) as response:
-            assert directed in _refusal(response).reason
+            assert directed in response.reason
         assert directed.encode() in await raw(first.unix, b"GET /head/files/unused?scope=cluster HTTP/1.0\r\n\r\n")
         with log_lines() as lines:
             forwarded = await raw(

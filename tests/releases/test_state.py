@@ -12,11 +12,11 @@ import pytest
 
 from agent.config.auto_file import AUTO_BACKUP
 from tests.releases.incidents import STUCK_FILE, wait_for_finding
+from tests.releases.recorded import VERSIONS
 from tests.releases.state import (
     ARCHIVES,
     BOOT,
     KINDS,
-    RELEASES,
     WITH_AUTO_BACKUP,
     WITH_INCIDENTS,
     archive_id,
@@ -154,8 +154,7 @@ def what_nodes_load(files):
 
 
 def test_each_release_has_state():
-    releases = {path.parent.name for path in RELEASES.glob("*/surface")}
-    assert releases <= {archive.parts[-3] for archive in ARCHIVES}
+    assert VERSIONS.keys() <= {archive.parts[-3] for archive in ARCHIVES}
     assert len(ARCHIVES) >= 8
 
 
@@ -197,7 +196,7 @@ def test_the_state_opens_whole(machines, archive):
             head.run("cw-headctl", "images", "restore", old["prune"])
             assert download(head, "/image/pruned/content") == "content of pruned"
         stored = [path.name for path in head.path(head.store).iterdir() if path.is_file()]
-        assert sorted(head.api("POST", "/head/files/references", {"filenames": stored}).data) == sorted(stored)
+        assert [name for name in stored if not head.api("GET", f"/head/files/references?filename={name}").data] == []
     head.run("cw-headctl", "files", "restore", *old["trash"])
     assert head.api("DELETE", f"/token/{claims['jti']}").status == 200
     assert '"success":false' in with_token(head, client, old)

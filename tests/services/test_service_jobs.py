@@ -81,7 +81,7 @@ class Machine:
 
     def pass_hours(self):
         self.clock.move(7200)
-        self.supervisor.restarter.wake.set()
+        self.supervisor.restarter.run_soon()
 
     def fail_at(self, call, error, times=()):
         """Raise an error at a call: each time, or only at these."""

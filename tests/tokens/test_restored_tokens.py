@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from agent.ctl.commands.database import backup_views
-from agent.ctl.commands.database.results import Restoration
+from agent.ctl.commands.database.backup_views import Restoration
 from agent.database.backups import renew_cluster_records
 from agent.database.wire import RestorePlan, RestoreResult
 from agent.peers.member_changes import report_membership

@@ -55,7 +55,7 @@ def test_a_refusal_recommends_the_old_lifespan():
     assert reason.endswith("token --lifespan 365d --permissions HeadsRead --subject grafana")
 
 
-@pytest.mark.parametrize(("seconds", "shown"), [(365 * DAY, "365 days"), (100 * DAY, "100 days"), (14400, "4 h")])
+@pytest.mark.parametrize(("seconds", "shown"), [(365 * DAY, "365 days"), (100 * DAY, "100 days"), (14400, "4 hours")])
 def test_a_new_token_is_listed_with_its_lifespan(seconds, shown):
     assert format_age(rfc3339(NOW + timedelta(seconds=seconds - 5)), NOW.timestamp()) == f"in {shown}"
 

@@ -8,8 +8,7 @@ from functools import partial
 import pytest
 
 from agent.base.errors import Conflict, NotFound
-from agent.ctl.commands.token.results import TokenList
-from agent.ctl.commands.token.views import token_list
+from agent.ctl.commands.token.views import TokenList, token_list
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put

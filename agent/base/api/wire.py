@@ -10,10 +10,7 @@ from agent.base.text.advice import AdviceStep, Command, Message, Text
 PRIVATE_HEADER = "X-Private"
 """Is `1` on an upload, or on a file for another head, if other users cannot read the source."""
 SEARCH_ID_HEADER = "X-Question"
-"""A random ID on the requests of one command to several heads. Each head then searches its store once for all.
-
-It is a header because an agent of 0.5.0 refuses an unknown parameter.
-"""
+"""A random ID on the requests of one command to several heads. Each head then searches its store once for all."""
 NOT_STARTED = {"started": False}
 """The `data` of the 503 with which an agent that cannot start answers on its Unix socket."""
 

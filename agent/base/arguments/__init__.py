@@ -1,1 +1,1 @@
-"""Command lines, for both the agent and cw-headctl."""
+"""Additions to argparse."""

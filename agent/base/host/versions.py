@@ -17,14 +17,22 @@ MINIMUM_VERSIONS = {
     "etcd": "3.4.17",
 }
 """Those of RHEL 9.2. The JSON gateway of an older etcd cannot answer with more than 4 MiB."""
+_VERSION = re.compile(r"\d{1,20}(\.\d{1,20})*")
 
 
 def describe_unsupported(name: str, version: str) -> str | None:
     """Return one line if a version is below the minimum. `version` is any text whose first number is the version."""
-    found, minimum = re.search(r"\d{1,20}(\.\d{1,20})*", version), MINIMUM_VERSIONS[name]
-    if found is None or _to_numbers(found[0]) >= _to_numbers(minimum):
+    found = _VERSION.search(version)
+    minimum = MINIMUM_VERSIONS[name]
+    if found is None or is_at_least(version, minimum):
         return None
     return f"the agent needs {name} {minimum} or newer, and this machine has {found[0]}"
+
+
+def is_at_least(version: str, minimum: str) -> bool:
+    """Return whether the first number in a text, such as `0.16.0`, is this version or a later one."""
+    found = _VERSION.search(version)
+    return found is not None and _to_numbers(found[0]) >= _to_numbers(minimum)
 
 
 def list_unsupported() -> list[str]:

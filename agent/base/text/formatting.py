@@ -28,10 +28,10 @@ def format_disk_space(used_percent: float, free: int) -> str:
     return f"{used_percent:.0f} % used, {format_bytes(free)} free"
 
 
-def format_duration(seconds: float) -> str:
-    """Format a duration in the largest unit that fits, for example `3 days`."""
+def format_duration(seconds: float, *, at_least: int = 1) -> str:
+    """Format a duration in the largest unit of which it has `at_least` so many, for example `3 days`."""
     for unit, size in (("day", 86400), ("hour", 3600), ("minute", 60)):
-        if abs(seconds) >= size:
+        if abs(seconds) >= at_least * size:
             count = int(seconds / size)
             return f"{count} {unit}{'' if abs(count) == 1 else 's'}"
     return f"{abs(seconds):.0f} s"

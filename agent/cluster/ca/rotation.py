@@ -283,7 +283,7 @@ class CaRotation:
         before = own.body.get("ca_pem") or ""
         after = prepend_cas(remove_cas(before, remove), add)
         current = self._database.identity().ca_pem
-        if current not in after:  # The registry, also of earlier releases, looks for this exact text.
+        if current not in after:  # The registry looks for this exact text.
             after = prepend_cas(after, parse_cas(current))
         body = {**own.body, "ca_pem": after}
         others = []

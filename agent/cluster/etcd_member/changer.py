@@ -214,7 +214,7 @@ class MemberChanger:
         own_url = self._client_url() or ""
         if (await self._client.status(own_url)).leader == voters[uid].id:
             # Until the election after a leader's removal, nothing could take that removal to the disk.
-            with contextlib.suppress(AgentError):  # Its agent may be down, or older than 0.8.0.
+            with contextlib.suppress(AgentError):  # Its agent may be down.
                 await self._client.move_leader(self.member_url(voters[uid]) or "", voters[self._self_uid].id)
         await self._client.change_members(own_url, "remove", ID=str(voters[uid].id))
         await flush_log(self._client)

@@ -13,7 +13,6 @@ from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Unavailable
 from agent.cluster.etcd_member.supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
-from agent.records.etcd.errors import is_member_failure
 from agent.records.record_store import RecordStore
 from agent.web.request.context import RequestContext, Result, read_body
 from agent.web.router import Route, RouteAccess
@@ -43,8 +42,6 @@ async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None
     async with etcd.cluster.forward(path, body) as (status, parts):
         if path != "watch":
             answer = b"".join([part async for part in parts])
-            if is_member_failure(status, answer):
-                status = 503  # Agents up to 0.12.0 need this status to ask another member.
             # Sent even if the request removed the other head from the cluster. Otherwise that head would repeat it.
             return Result(body=answer, status=status)
 

@@ -14,8 +14,10 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Meta, Struct
 
+from agent import __version__
 from agent.base.api.endpoint import Endpoint
 from agent.base.errors import Conflict
+from agent.base.host.versions import is_at_least
 from agent.base.text.advice import Message, command
 from agent.base.text.formatting import rfc3339
 from agent.config.mode import DEV_ADDRESS
@@ -24,6 +26,9 @@ from agent.peers.membership_state import Evidence, MembershipReport, OwnMembersh
 from agent.peers.messages import PeerResponse
 from agent.records.record_store import ETCD
 from agent.web.request.token_claims import LEEWAY
+
+OLDEST_VERSION = "0.16.0"
+"""The last release. No older agent can be in a cluster with this one. A newer one decides for itself."""
 
 EtcdClusterId = Annotated[str, Meta(pattern="^[0-9a-fA-F]*$")]
 """In hex. Empty if it is not known."""
@@ -89,7 +94,7 @@ class ClusterInfo(Struct, frozen=True):
     signed_by: tuple[str, ...] = ()
     """The heads whose etcd members accept the member of this head."""
     membership: MembershipReport | None = None
-    """What this head's records say about the head in `?uid=`. Heads before 0.8.0 do not send it."""
+    """What this head's records say about the head in `?uid=`. None without that parameter."""
 
 
 def weigh_answer(own: OwnMembership, answer: PeerResponse, member_for: float) -> Evidence:
@@ -98,9 +103,20 @@ def weigh_answer(own: OwnMembership, answer: PeerResponse, member_for: float) ->
         info = msgspec.convert(answer.data, ClusterInfo)
     except msgspec.ValidationError:
         return Evidence.NONE
-    implied = MembershipReport(is_listed=bool(info.signature), has_quorum="X-Stale" not in answer.headers)
-    report = info.membership or implied
-    return weigh_report(own, report, cluster=info.cluster, uses_etcd=info.store == ETCD, member_for=member_for)
+    if info.membership is None:
+        return Evidence.NONE
+    uses_etcd = info.store == ETCD
+    return weigh_report(own, info.membership, cluster=info.cluster, uses_etcd=uses_etcd, member_for=member_for)
+
+
+def check_version(version: str, whose: str) -> None:
+    """Raise Conflict if the agent on the other side of a join is too old. `whose` names that side."""
+    if not is_at_least(version, OLDEST_VERSION):
+        raise Conflict(
+            f"{whose} has version {version[:40]}, and version {__version__} needs {OLDEST_VERSION} or newer on the "
+            "other heads: upgrade it first",
+            code="version",
+        )
 
 
 def check_protocol(protocol: int, version: str, own_version: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
@@ -72,11 +73,14 @@ class Replicator:
         self._loops = loops
         self._must_scan = asyncio.Event()
         self._next_scan = 0.0
+        self._scan_time = 0.0
         self._reachable: set[str] = set()
         """The sources that were reachable at the last poll."""
         self._retries: dict[str, RetryState] = {}
-        self._plan: list[str] | None = None
-        """The files to fetch, in order. A task stops when this is no longer the list that it started with."""
+        self._queue = deque[str]()
+        """The files that are due and not active, by priority. A scan replaces it, and the transfers go on meanwhile."""
+        self._must_sweep = False
+        """Whether no transfer has begun since the last scan, which deletes no partial file during a transfer."""
         self._active: set[str] = set()
         """The files that are being fetched, or wait at the gate."""
 
@@ -109,14 +113,15 @@ class Replicator:
                 self._end_delays_if_head_is_back()
             if self._next_scan <= time.monotonic() or any(map(self._may_start, self._retries)):
                 self._next_scan = time.monotonic() + SCAN_INTERVAL
-                self._plan = None  # The old plan must start no further file during the scan.
-                self._plan = [name for name in await self._find_missing() if self._may_start(name)]
-                if self._plan:
+                missing = await self._find_missing()
+                self._queue = deque(name for name in missing if name not in self._active and self._is_due(name))
+                self._must_sweep = True
+                if self._may_start_next():
                     # In a task of its own, so that this loop notices a more urgent file meanwhile.
-                    group.create_task(self._loops.jobs.run_detached("transfers", partial(self._run_plan, self._plan)))
+                    group.create_task(self._loops.jobs.run_detached("transfers", self._run_queue))
         if self._retries:
-            return self._catalog.pause(_RETRY_POLL_INTERVAL)
-        return self._catalog.pause(self._next_scan - time.monotonic())
+            return self._catalog.pause(_RETRY_POLL_INTERVAL, self._scan_time)
+        return self._catalog.pause(self._next_scan - time.monotonic(), self._scan_time)
 
     def _end_delays_if_head_is_back(self) -> None:
         reachable_before = self._reachable
@@ -127,7 +132,13 @@ class Replicator:
     def _may_start(self, filename: str) -> bool:
         """Return whether a file is due, and more urgent than all active ones."""
         is_urgent = all(self._catalog.priority(filename) < self._catalog.priority(other) for other in self._active)
-        return is_urgent and self._retries.get(filename, RetryState()).due <= time.monotonic()
+        return is_urgent and self._is_due(filename)
+
+    def _may_start_next(self) -> bool:
+        return bool(self._queue) and self._may_start(self._queue[0])
+
+    def _is_due(self, filename: str) -> bool:
+        return self._retries.get(filename, RetryState()).due <= time.monotonic()
 
     async def _find_missing(self) -> list[str]:
         """Return the missing uploads by priority. Forget the failures and retries of files that need no transfer."""
@@ -136,7 +147,9 @@ class Replicator:
         failures = self._service.failures
         uploads = await self._list_uploads()
         failed_files = [files[name] for name in failures if name in files]
+        began = time.monotonic()
         copies = await self._checker.inspect([*uploads, *failed_files])
+        self._scan_time = time.monotonic() - began
         states = {name: copy.state for name, copy in copies.items()}
         for name in list(failures):
             if states.get(name) not in (CopyState.MISSING, CopyState.DAMAGED):
@@ -145,12 +158,11 @@ class Replicator:
         self._retries = {name: self._retries[name] for name in missing if name in self._retries}
         return missing
 
-    async def _run_plan(self, plan: list[str]) -> None:
-        """Fetch these files until a newer scan replaces the plan."""
+    async def _run_queue(self) -> None:
+        """Fetch files until the queue is empty, or its next file must wait for another task, which then takes over."""
         with suppress(Unavailable):  # The next regular scan tries again.
-            for name in plan:
-                if plan is not self._plan:
-                    break
+            while self._may_start_next():
+                name = self._queue.popleft()
                 self._active.add(name)
                 try:
                     await self._loops.jobs.run("transfer", partial(self._fetch, name), name)
@@ -161,6 +173,9 @@ class Replicator:
             self._scan_now()
 
     async def _fetch(self, name: str) -> None:
+        if self._must_sweep:  # This file may need the space of an abandoned transfer.
+            self._must_sweep = False
+            await self._service.delete_stale_partial_files()
         with suppress(Unavailable):
             await self._kept.update()  # The scrubber does this too, but it may be busy with a large file.
         outcome = await self._service.sync_file(name)

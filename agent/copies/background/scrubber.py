@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from agent.base.clock import Clock
@@ -17,7 +17,7 @@ from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import Copy, needs_reading
 from agent.copies.local.known_files import KnownFiles
-from agent.copies.local.named_files import filenames_by_priority
+from agent.copies.local.named_files import NamedFile, filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
 from agent.records.record import OBJECT_KINDS, Kind
@@ -56,10 +56,14 @@ class Scrubber:
         self._known = known
         self._live = live
         self._clock = clock
-        self._must_scan = asyncio.Event()
+        self._wake = asyncio.Event()
+        self._next_scan = 0.0
+        self._scanned: Mapping[str, NamedFile] | None = None
+        """The catalog's files at the last complete scan."""
+        self._scan_time = 0.0
         self._intact: list[Copy] = []
         """The copies that were intact at the last scan."""
-        checker.on_change(self._must_scan.set)
+        checker.on_change(self._scan_now)
 
     @property
     def oldest_check_age(self) -> float | None:
@@ -75,9 +79,9 @@ class Scrubber:
         return self._live.config.verify_interval
 
     def on_change(self, kinds: frozenset[Kind]) -> None:
-        """Scan at once when objects change."""
+        """Scan at once when objects change their files."""
         if not kinds.isdisjoint(OBJECT_KINDS):
-            self._must_scan.set()
+            self._wake.set()
 
     async def inspect(self) -> dict[str, Copy]:
         """Return all copies for a report. If the unread ones are small, it waits a moment for their reading."""
@@ -92,22 +96,33 @@ class Scrubber:
         return copies
 
     async def run_first_readings(self, loops: Loops) -> None:
-        """Run `verify_new` periodically, and after each change. Never returns."""
-        await loops.run_unwatched("checksums", SCAN_INTERVAL, self.verify_new, wake=self._must_scan)
+        """Run `verify_new` periodically, and after each change of the files. Never returns."""
+        await loops.run_unwatched("checksums", SCAN_INTERVAL, self.verify_if_due, wake=self._wake)
 
     async def run_verifications(self, loops: Loops) -> None:
         """Run `verify_due` periodically. Never returns."""
         await loops.run_unwatched("verifications", SCAN_INTERVAL, self.verify_due)
+
+    async def verify_if_due(self) -> Pause:
+        """Run `verify_new`, unless its last scan is recent and the objects still have the same files."""
+        with suppress(Unavailable):
+            if await self._catalog.files() is self._scanned and time.monotonic() < self._next_scan:
+                return self._catalog.pause(self._next_scan - time.monotonic(), 0.0)
+        self._next_scan = time.monotonic() + SCAN_INTERVAL
+        self._scanned = None
+        return await self.verify_new()
 
     async def verify_new(self) -> Pause:
         """Read the copies whose present version was not read, first those that nodes boot."""
         with suppress(Unavailable):  # The database and the store have findings of their own.
             await self._kept.update()
         with suppress(Unavailable):
+            files = await self._catalog.files()
             await self._read_unread()
             await self._kept.update()  # A file that is verified now releases those that it has replaced.
+            self._scanned = files
         await self._checker.save()
-        return self._catalog.pause(SCAN_INTERVAL)
+        return self._catalog.pause(SCAN_INTERVAL, self._scan_time)
 
     async def verify_due(self) -> Pause:
         """Read the copies again whose last reading is older than `files.verify_every`, the oldest first."""
@@ -117,8 +132,12 @@ class Scrubber:
                 current = (await self._own.inspect([copy.filename]))[copy.filename]
                 if self._is_due(current):
                     await self._verify(current)
-                    self._must_scan.set()
+                    self._scan_now()
         return Pause(SCAN_INTERVAL)
+
+    def _scan_now(self) -> None:
+        self._next_scan = 0.0
+        self._wake.set()
 
     async def _read_unread(self) -> None:
         copies = await self._scan()
@@ -133,7 +152,10 @@ class Scrubber:
             await self._scan()
 
     async def _scan(self) -> dict[str, Copy]:
-        copies = await self._own.inspect()
+        files = await self._own.named_files()
+        began = time.monotonic()
+        copies = await self._checker.inspect(files.values())
+        self._scan_time = time.monotonic() - began
         self._intact = [copy for copy in copies.values() if copy.state is CopyState.INTACT]
         return copies
 

@@ -344,8 +344,15 @@ def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReadi
 def _inspect(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:
     """Return the state of one copy. A path inside the store wins. Of one outside, only its existence is used."""
     paths = possible_paths(file.filename)
-    outside = set(filter(store.leads_outside, paths))
-    inside = {path: found for path in paths if path not in outside and (found := _stat(store, path))}
+    inside: dict[str, FoundFile] = {}
+    outside = set[str]()
+    for path in paths:
+        if status := store.stat_without_links(path):
+            inside[path] = _describe_found(path, status)
+        elif store.leads_outside(path):
+            outside.add(path)
+        elif found := _stat(store, path):
+            inside[path] = found
     if match := match_filename(file.filename, inside, store_name):
         return judge_copy(file, inside[match], last)
     if outside:
@@ -363,6 +370,10 @@ def _stat(store: StoreRoot, path: str) -> FoundFile | None:
         if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
             return None
         return FoundFile(path, None)  # For example EACCES: the file may well exist.
+    return _describe_found(path, status)
+
+
+def _describe_found(path: str, status: os.stat_result) -> FoundFile:
     if not stat.S_ISREG(status.st_mode):
         return FoundFile(path, None)
     return FoundFile(path, FileStamp.of(status))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+import hashlib
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 from msgspec import Struct
 
 from agent.base.checksums import Checksum, parse_checksum
@@ -15,7 +17,7 @@ from agent.base.text.formatting import rfc3339
 from agent.files.objects.filename_fields import iter_filename_fields, parse_mtime
 from agent.files.objects.links import StoredObject, Target, iter_links, label, targets_of
 from agent.files.upload_names import is_uploaded
-from agent.records.record import Kind
+from agent.records.record import Kind, Record
 
 # The lowest number is fetched and verified first.
 _PRIORITY_BOOTCONFIG = 0  # A boot configuration names the file.
@@ -84,37 +86,62 @@ class NamedFile(Struct, frozen=True, kw_only=True):
 class _NamingField(NamedTuple):
     """A field of one object that names a file, and what the object records beside it."""
 
+    filename: str
     path: str
     owner: str
     size: int | None
     checksum: Checksum | None
     mtime: datetime | None
-    priority: int
+
+
+class _ParsedObject(NamedTuple):
+    """What a listing needs of one object."""
+
+    kind: str
+    fields: tuple[_NamingField, ...]
+    links: tuple[Target, ...]
+    """The objects that it boots."""
+    targets: tuple[Target, ...]
+    """What a link to it can have as its target."""
+
+
+_Uses = list[tuple[_NamingField, int]]
+"""The fields that name one file, each with the priority of its object."""
+
+
+class Listing(NamedTuple):
+    """The files that objects name, and the intermediate results that the next listing can reuse."""
+
+    files: Mapping[str, NamedFile] = {}
+    uses: Mapping[str, _Uses] = {}
+    """By filename."""
+    parsed: Mapping[bytes, _ParsedObject] = {}
+    """By the digest of the record. A revision would not do: a restore can bring another body with the same one."""
 
 
 def list_named_files(objects: Sequence[StoredObject], root: Path) -> dict[str, NamedFile]:
     """Return the files that the objects name, by filename."""
-    booted = {link.target for link in iter_links(objects)}
-    fields_by_filename: dict[str, list[_NamingField]] = {}
-    for record in objects:
-        priority = _priority_of(record, booted)
-        for use in iter_filename_fields([record], root):
-            reference = record.body.get(use.field.removesuffix(".filename"))
-            checksum = None
-            mtime = None
-            if isinstance(reference, dict):
-                checksum = parse_checksum(reference.get("chksum"))
-                mtime = parse_mtime(reference.get("mtime"))
-            field = _NamingField(
-                path=f"{use.kind}/{use.uid}/{use.field}",
-                owner=f"{use.kind} {label(record)}",
-                size=use.size,
-                checksum=checksum,
-                mtime=mtime,
-                priority=priority,
-            )
-            fields_by_filename.setdefault(use.filename, []).append(field)
-    return {filename: _combine(filename, fields) for filename, fields in fields_by_filename.items()}
+    uses = _group_by_filename([_parse(record, root) for record in objects])
+    return {filename: _combine(filename, found) for filename, found in uses.items()}
+
+
+def update_listing(last: Listing, records: Sequence[Record], root: Path) -> Listing:
+    """Return what `list_named_files` does, but parse only the records that have changed since the last listing.
+
+    `files` stays the same object if no file has changed.
+    """
+    parsed = {}
+    for record in records:
+        digest = hashlib.sha256(msgspec.json.encode(record)).digest()
+        parsed[digest] = last.parsed.get(digest) or _parse(record, root)
+    uses = _group_by_filename(parsed.values())
+    if uses == last.uses:
+        return Listing(last.files, uses, parsed)
+    files = {
+        filename: last.files[filename] if found == last.uses.get(filename) else _combine(filename, found)
+        for filename, found in uses.items()
+    }
+    return Listing(files, uses, parsed)
 
 
 def filenames_by_priority(files: Iterable[NamedFile]) -> list[str]:
@@ -123,16 +150,49 @@ def filenames_by_priority(files: Iterable[NamedFile]) -> list[str]:
     return [file.filename for file in ordered]
 
 
-def _priority_of(record: StoredObject, booted: Set[Target]) -> int:
-    if record.kind == Kind.BOOTCONFIG:
+def _parse(record: StoredObject, root: Path) -> _ParsedObject:
+    fields = []
+    for use in iter_filename_fields([record], root):
+        reference = record.body.get(use.field.removesuffix(".filename"))
+        checksum = None
+        mtime = None
+        if isinstance(reference, dict):
+            checksum = parse_checksum(reference.get("chksum"))
+            mtime = parse_mtime(reference.get("mtime"))
+        field = _NamingField(
+            filename=use.filename,
+            path=f"{use.kind}/{use.uid}/{use.field}",
+            owner=f"{use.kind} {label(record)}",
+            size=use.size,
+            checksum=checksum,
+            mtime=mtime,
+        )
+        fields.append(field)
+    links = tuple(link.target for link in iter_links([record]))
+    return _ParsedObject(record.kind, tuple(fields), links, tuple(targets_of(record)))
+
+
+def _group_by_filename(objects: Collection[_ParsedObject]) -> dict[str, _Uses]:
+    booted = {target for parsed in objects for target in parsed.links}
+    uses: dict[str, _Uses] = {}
+    for parsed in objects:
+        priority = _priority_of(parsed, booted)
+        for field in parsed.fields:
+            uses.setdefault(field.filename, []).append((field, priority))
+    return uses
+
+
+def _priority_of(parsed: _ParsedObject, booted: Set[Target]) -> int:
+    if parsed.kind == Kind.BOOTCONFIG:
         return _PRIORITY_BOOTCONFIG
-    if booted.isdisjoint(targets_of(record)):
+    if booted.isdisjoint(parsed.targets):
         return DEFAULT_PRIORITY
     return _PRIORITY_BOOTED
 
 
-def _combine(filename: str, fields: Sequence[_NamingField]) -> NamedFile:
+def _combine(filename: str, uses: _Uses) -> NamedFile:
     """Merge what several objects record about one file."""
+    fields = [field for field, _ in uses]
     checksums = frozenset(field.checksum for field in fields if field.checksum)
     # The name of an upload contains the start of its checksum, which settles a disagreement between objects.
     confirmed = {checksum for checksum in checksums if is_uploaded(filename, str(checksum))}
@@ -148,6 +208,6 @@ def _combine(filename: str, fields: Sequence[_NamingField]) -> NamedFile:
         checksum=strongest,
         is_uploaded=len(confirmed) == 1,
         fields={field.path: field.owner for field in fields},
-        priority=min(field.priority for field in fields),
+        priority=min(priority for _, priority in uses),
         mtimes=frozenset(rfc3339(field.mtime) for field in fields if field.mtime),
     )

@@ -113,6 +113,16 @@ def advise_option(parser: ArgumentParser, word: str) -> str:
     actions = [*own_arguments(parser), *common_options(parser)]
     options = {option.lstrip("-"): option for action in actions for option in action.option_strings}
     nearest = _nearest(word.lstrip("-").partition("=")[0], options)
+    if nearest == ["all-heads"] and word.startswith("-"):  # With --all, people also mean all files or all services.
+        return "Did you mean --all-heads, which runs the command on every head?"
+    owners = [
+        f"`{command.prog}`"
+        for command in (parser, *walk(parser))
+        for action in own_arguments(command)
+        if word.partition("=")[0] in action.option_strings
+    ]
+    if owners:
+        return f"Write it after {' or '.join(owners)}"
     if nearest and word.startswith("-"):
         return f"Did you mean {options[nearest[0]]}?"
     return f"To see the options, run: {parser.prog} --help"

@@ -1,1 +1,1 @@
-"""The client of the agent: the connection, typed requests and answers, and older agents."""
+"""The client of the agent: the connection, and typed requests and answers."""

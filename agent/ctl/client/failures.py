@@ -29,6 +29,7 @@ _TOKEN_HINT = Message(
 _VERSION_HINT = Message(". The agent may have another version than this command. To compare them: {}", ctl("doctor"))
 _HINTS: dict[str, Text] = {
     "internal": DOCTOR_HINT,
+    "method-not-allowed": _VERSION_HINT,
     "no-quorum": DOCTOR_HINT,
     "no-record": DOCTOR_HINT,
     "no-such-path": _VERSION_HINT,

@@ -43,12 +43,12 @@ def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
 
 
 def _request_version(agent: AgentEndpoint) -> str | None:
-    """Return the version of the agent, or None if it does not report it."""
+    """Return the version of the agent, for a message, or None without an answer."""
     try:
         data = request(agent, SHOW_PEER_URL, doing="ask for the version", timeout=10.0).raw_data
     except CliError:
         return None
     # Not decoded: this answer may have an unknown format, too.
-    if isinstance(data, dict) and isinstance(version := data.get("version"), str):
-        return version
-    return None
+    if not data or not isinstance(data, dict):
+        return None
+    return str(data.get("version") or "which it does not report")

@@ -7,27 +7,20 @@ from dataclasses import replace
 from datetime import datetime
 
 from agent.base.text.advice import Message, Part
+from agent.base.text.formatting import format_duration
 
 
 def format_age(time: str, now: float) -> str:
-    """Return how long ago a time in RFC 3339 was, such as `3 min` or `in 2 h`. Other text is returned as it is."""
+    """Return how long ago a time in RFC 3339 was, such as `3 days` or `in 2 hours`. Other text stays as it is."""
     try:
         seconds = now - datetime.fromisoformat(time).timestamp()
     except (ValueError, OverflowError):
         return time
     if seconds <= -2:
-        # The margin keeps a time that was just set to 4 h from being 3 h.
+        # The margin keeps a time that was just set to 4 hours from being 3 hours.
         margin = min(-seconds * 0.01, 300)
-        return f"in {format_span(margin - seconds)}"
-    return format_span(max(seconds, 0))
-
-
-def format_span(seconds: float) -> str:
-    """Return a duration in the largest unit of which it has two."""
-    for unit, size in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds // size:.0f} {unit}"
-    return f"{seconds:.0f} s"
+        return f"in {format_duration(margin - seconds, at_least=2)}"
+    return format_duration(max(seconds, 0), at_least=2)
 
 
 def natural_key(name: str) -> list[str | int]:

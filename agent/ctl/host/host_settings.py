@@ -41,7 +41,7 @@ class HostSetting(NamedTuple):
 def find_values_in_use(config: Config, stored: AutoValues, ask_for_port: Callable[[], str | None]) -> dict[str, str]:
     """Return the values that stay if the site's file has none.
 
-    The `stored` ones may be older than the agent's last start, and a head that 0.7.0 has set up has none.
+    The `stored` ones may be older than the agent's last start, or be missing.
     """
     values = dict(stored)
     if HEAD_UID in stored:
@@ -76,7 +76,7 @@ def _find_key_in_use() -> str | None:
     path = system_files.read_ssh_key_path()
     if path is None or ssh_key_problem(Path(path)):
         return None
-    if not file_presence.lexists(AUTO_BACKUP):  # An earlier release wrote the drop-in, and may have stored nothing.
+    if not file_presence.lexists(AUTO_BACKUP):  # The drop-in may be the only record of the values.
         return path
     # A command that failed may have written it.
     is_loaded = file_presence.exists(_KEY_IN_USE) and _KEY_IN_USE.read_bytes() == Path(path).read_bytes()

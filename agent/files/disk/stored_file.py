@@ -136,36 +136,55 @@ async def open_stored_file(
         await thread.close(lambda: os.close(opened[0]) if opened else None)
 
 
+def read_file_start(store: StoreRoot, filename: str, length: int) -> bytes:
+    """Return at most so many bytes of a file that `open_stored_file` would open. Blocks, and raises as that does."""
+    descriptors: list[int] = []
+    try:
+        _, status = _open_in(store, filename, None, descriptors.append)
+        return os.pread(descriptors[0], min(status.st_size, length), 0)
+    except OSError as err:
+        raise _read_error(filename, err) from err
+    finally:
+        for fd in descriptors:
+            os.close(fd)
+
+
 def _open(root: Path, filename: str, trash_slot: str | None, keep: Callable[[int], None]) -> tuple[str, os.stat_result]:
+    with StoreRoot(root) as store:
+        return _open_in(store, filename, trash_slot, keep)
+
+
+def _open_in(
+    store: StoreRoot, filename: str, trash_slot: str | None, keep: Callable[[int], None]
+) -> tuple[str, os.stat_result]:
     """Open the file, and pass its descriptor to `keep`: a cancelled caller gets no result.
 
     Returns its name with the links resolved, and its status.
     """
     shown = escape_non_utf8(filename)
     not_regular = NotFound(f"{shown} is not a regular file inside the store of this head", code="no-file")
-    with StoreRoot(root) as store:
+    try:
+        path = check_path(filename)
+        if trash_slot is None and real_path(store.full_path(path)) != store.full_path(path):
+            path = resolve_symlinks(store, [filename]).get(filename, "")
+        if not path or "/." in f"/{path}":
+            raise not_regular
+        resolved = path
+        if trash_slot is not None:
+            path = f"{TRASH_NAME}/{path_in_trash(trash_slot, path)}"
+        directory, name = store.open_parent(path)  # It follows no link that was made meanwhile.
+        status = os.stat(name, dir_fd=directory, follow_symlinks=False)
+        if not stat.S_ISREG(status.st_mode):
+            raise not_regular  # Even to open a device can have an effect.
         try:
-            path = check_path(filename)
-            if trash_slot is None and real_path(store.full_path(path)) != store.full_path(path):
-                path = resolve_symlinks(store, [filename]).get(filename, "")
-            if not path or "/." in f"/{path}":
-                raise not_regular
-            resolved = path
-            if trash_slot is not None:
-                path = f"{TRASH_NAME}/{path_in_trash(trash_slot, path)}"
-            directory, name = store.open_parent(path)  # It follows no link that was made meanwhile.
-            status = os.stat(name, dir_fd=directory, follow_symlinks=False)
-            if not stat.S_ISREG(status.st_mode):
-                raise not_regular  # Even to open a device can have an effect.
-            try:
-                keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
-            except PermissionError as err:
-                problem = read_problem(store.full_path(path), status, store.group)
-                raise Unavailable(Message("{} {}", shown, problem), code="unreadable") from err
-        except OSError as err:
-            if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
-                raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err
-            raise
+            keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
+        except PermissionError as err:
+            problem = read_problem(store.full_path(path), status, store.group)
+            raise Unavailable(Message("{} {}", shown, problem), code="unreadable") from err
+    except OSError as err:
+        if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
+            raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err
+        raise
     if not stat.S_ISREG((status := os.fstat(fd)).st_mode):
         raise not_regular
     return resolved, status

@@ -1,7 +1,7 @@
 """The hidden files of an upload in progress, by which the next agent removes what a killed one has left. All block.
 
 `owner` is the `owner_tag` of the head that takes the upload, so heads that share a directory leave each other's uploads
-alone. The traces of version 0.3.0 have none.
+alone. A stored trace may have no owner.
 """
 
 from __future__ import annotations

@@ -19,6 +19,9 @@ def iter_link_targets(bootconfig: Mapping[str, Any]) -> Iterator[tuple[str, tupl
     for kind in _KINDS:
         if key := bootconfig.get(kind):
             yield kind, (kind, str(key))
-    urls = (url for url in iter_object_urls(str(bootconfig.get("cmdline"))) if url.is_api and url.kind in _KINDS)
+    cmdline = bootconfig.get("cmdline")
+    if not cmdline:
+        return
+    urls = (url for url in iter_object_urls(str(cmdline)) if url.is_api and url.kind in _KINDS)
     targets = ((url.kind, unquote(literal[0])) for url in urls if (literal := _LITERAL_KEY.match(url.key)))
     yield from (("cmdline", target) for target in dict.fromkeys(targets))

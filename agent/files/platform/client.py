@@ -33,7 +33,7 @@ from agent.files.platform.answers import AnswerBudget, check_complete, failure_r
 from agent.files.platform.objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.records.file_references import iter_texts
 from agent.tls.client_errors import Failure, classify_error, describe_error
-from agent.tls.site_trust import client_context
+from agent.tls.site_trust import NO_CERTIFICATE, client_context
 
 TIMEOUT = 30.0
 """Seconds for one list with all its pages, or for one object."""
@@ -242,7 +242,7 @@ def _tls_context(ca: Path | None) -> ssl.SSLContext:
     try:
         return client_context(ca)
     except OSError as err:
-        why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
+        why = NO_CERTIFICATE if isinstance(err, ssl.SSLError) else err.strerror
         if ca is None:
             raise Unavailable(f"cannot read the system's CAs: {why}. Set [files] platform_ca") from err
         raise Unavailable(

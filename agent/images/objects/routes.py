@@ -15,7 +15,7 @@ from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.unused.file_service import FileService
 from agent.images.objects.audits import describe_change, describe_creation, name_object
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
-from agent.images.rollback.needs import list_image_needs
+from agent.images.rollback.needs import ImageNeeds
 from agent.images.validation.change_reporter import ChangeReporter
 from agent.images.validation.change_warnings import warn_about_rollback
 from agent.images.validation.registrations import RegistrationChecker
@@ -23,7 +23,6 @@ from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
-from agent.records.record_store import RecordStore
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Handler, Route, RouteAccess
@@ -32,7 +31,7 @@ from agent.web.router import Handler, Route, RouteAccess
 def _routes_of_kind(
     schema: RecordSchema,
     permission: str,
-    store: RecordStore,
+    image_needs: ImageNeeds,
     objects: Mapping[Kind, RecordCollection],
     reporter: ChangeReporter,
     registrations: RegistrationChecker | None,
@@ -112,7 +111,7 @@ def _routes_of_kind(
     )
     async def read_one(request: RequestContext) -> Result:
         record = await objects[schema.kind].get(request.path_param("uid"))
-        needs = await list_image_needs(store, record)
+        needs = await image_needs.find(record)
         return record_result(record, {"rollbacks": needs} if needs else None)
 
     @Route(
@@ -147,7 +146,7 @@ def _routes_of_kind(
     )
     async def delete(request: RequestContext) -> Result:
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
-        needs = await list_image_needs(store, record) if record.kind is Kind.IMAGE else []
+        needs = await image_needs.find(record) if record.kind is Kind.IMAGE else []
         warnings = [warn_about_rollback(record, need) for need in needs]
         return Result(record.uid, meta=await reporter.describe(request, record, None, warnings))
 
@@ -175,7 +174,7 @@ async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig,
 
 def routes(
     disks: Disks,
-    store: RecordStore,
+    image_needs: ImageNeeds,
     objects: Mapping[Kind, RecordCollection],
     files: FileService,
     registrations: RegistrationChecker | None,
@@ -184,7 +183,7 @@ def routes(
     """Return the routes of all kinds."""
     reporter = ChangeReporter(disks, objects, files, live)
     return [
-        *_routes_of_kind(IMAGES, "Images", store, objects, reporter, registrations, live),
-        *_routes_of_kind(BOOTCONFIGS, "BootConfigs", store, objects, reporter, registrations, live),
-        *_routes_of_kind(REPOS, "Repos", store, objects, reporter, registrations, live),
+        *_routes_of_kind(IMAGES, "Images", image_needs, objects, reporter, registrations, live),
+        *_routes_of_kind(BOOTCONFIGS, "BootConfigs", image_needs, objects, reporter, registrations, live),
+        *_routes_of_kind(REPOS, "Repos", image_needs, objects, reporter, registrations, live),
     ]

@@ -1,7 +1,7 @@
 """Records that the use of an image has ended, for heads that did not see the use.
 
-The commit that ends a use also writes a mark. It is a record of `Kind.RELEASE` without names, so that version 0.2.0 can
-read it. Each uid or name of an image has at most one mark, which stays as long as the image.
+The commit that ends a use also writes a mark. It is a record of `Kind.RELEASE` without names.
+Each uid or name of an image has at most one mark, which stays as long as the image.
 """
 
 from __future__ import annotations

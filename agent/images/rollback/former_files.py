@@ -11,12 +11,13 @@ import msgspec
 
 from agent.base.checksums import parse_checksum
 from agent.base.disks.disks import Disks
-from agent.base.errors import AgentError, NotFound, Unavailable
+from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.unused.file_service import FileService
 from agent.files.wire import FileReferrer
 from agent.images.wire import FIND_FILE, FileReference
 from agent.peers.messages import PeerClient
+from agent.peers.typed_requests import ask
 
 IN_STORE = ""
 """The location of a file that is in the store. Any other location is a slot of the trash."""
@@ -59,15 +60,12 @@ class FormerFileFinder:
     async def is_elsewhere(self, file: FileReference) -> bool:
         """Return whether another head has it. That head takes it from its trash as soon as an object names it."""
 
-        async def ask(uid: str) -> bool:
-            with suppress(AgentError):
-                response = await self._peers.request(
-                    uid, FIND_FILE.method, FIND_FILE.path, msgspec.to_builtins(file), timeout=_TIMEOUT
-                )
-                return response.status == 200 and response.data is True
+        async def has_file(uid: str) -> bool:
+            with suppress(Unavailable):
+                return await ask(self._peers, uid, FIND_FILE, msgspec.to_builtins(file), timeout=_TIMEOUT)
             return False
 
-        return any(await asyncio.gather(*map(ask, self._list_others())))
+        return any(await asyncio.gather(*map(has_file, self._list_others())))
 
     async def read_kernel_release(self, filename: str, slot: str | None) -> str | None:
         """Return the release of a kernel in the store or in this slot of the trash, if it is here and has one."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from agent.base.errors import Unavailable
@@ -32,23 +32,55 @@ async def list_rollback_needs(records: RecordStore) -> list[RollbackNeed]:
     return sorted(needs, key=lambda need: need.name)
 
 
-async def list_image_needs(records: RecordStore, subject: Record) -> list[RollbackNeed]:
-    """Return the rollbacks that need an image, or the image that a boot configuration needs for its rollback.
+class ImageNeeds:
+    """Answers for one object. Its index of the points lasts until a release changes: each booted image has one."""
 
-    Without the database it returns nothing.
-    """
-    needs: list[RollbackNeed] = []
-    with suppress(Unavailable):
-        if subject.kind is Kind.BOOTCONFIG:
-            needs += _iter_needs(subject, await read_point(records, subject.uid))
-        elif subject.kind is Kind.IMAGE:
-            for record in await records.list_records(Kind.RELEASE):
-                point = parse_point(record)
-                if point is None or point.fields["image"] != subject.uid:
-                    continue
-                if bootconfig := await records.get(Kind.BOOTCONFIG, record.body["uid"]):
-                    needs += _iter_needs(bootconfig, point)
-    return sorted((need for need in needs if need.image), key=lambda need: need.name)
+    def __init__(self, records: RecordStore) -> None:
+        self._records = records
+        self._generation = 0
+        """Counts the changes of releases."""
+        self._indexed_generation = -1
+        self._bootconfigs: dict[str, list[str]] = {}
+        """For the uid of an image, those of the boot configurations whose point has it."""
+        records.on_change(self._on_change)
+
+    async def find(self, subject: Record) -> list[RollbackNeed]:
+        """Return the rollbacks that need an image, or the image that a boot configuration needs for its rollback.
+
+        Without the database it returns nothing.
+        """
+        needs: list[RollbackNeed] = []
+        with suppress(Unavailable):
+            if subject.kind is Kind.BOOTCONFIG:
+                needs += _iter_needs(subject, await read_point(self._records, subject.uid))
+            elif subject.kind is Kind.IMAGE:
+                for uid in (await self._read_index()).get(subject.uid, ()):
+                    if bootconfig := await self._records.get(Kind.BOOTCONFIG, uid):
+                        found = _iter_needs(bootconfig, await read_point(self._records, uid))
+                        needs += (need for need in found if need.image == subject.uid)
+        return sorted((need for need in needs if need.image), key=lambda need: need.name)
+
+    async def _read_index(self) -> dict[str, list[str]]:
+        # Taken before the listing, so that a change during it leaves the index invalid.
+        generation = self._generation
+        if self._indexed_generation != generation:
+            releases = await self._records.list_records(Kind.RELEASE)
+            self._bootconfigs = await asyncio.to_thread(_index_by_image, releases)
+            self._indexed_generation = generation
+        return self._bootconfigs
+
+    def _on_change(self, kinds: frozenset[Kind]) -> None:
+        if Kind.RELEASE in kinds:
+            self._generation += 1
+
+
+def _index_by_image(releases: Iterable[Record]) -> dict[str, list[str]]:
+    bootconfigs: dict[str, list[str]] = {}
+    for record in releases:
+        point = parse_point(record)
+        if point and isinstance(image := point.fields["image"], str):
+            bootconfigs.setdefault(image, []).append(record.body["uid"])
+    return bootconfigs
 
 
 def _iter_needs(bootconfig: Record, point: RollbackPoint | None) -> Iterator[RollbackNeed]:

@@ -1,7 +1,7 @@
 """Reads and writes rollback points. The commit that changes a boot configuration also writes its point.
 
-A point is a record of `Kind.RELEASE` in the form of a mark without a name, which heads of all versions leave alone. It
-keeps no file.
+A point is a record of `Kind.RELEASE` in the form of a mark without a name, so it does not expire. It keeps no
+file.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class RollbackPoint(Struct, frozen=True):
     fields: dict[str, Any]
     content: dict[str, Any] | None
     successor: str
-    """The digest of the values that replaced them. A head of an earlier release changes those without a new point."""
+    """The digest of the values that replaced them. If they differ today, the last change has left no point."""
     is_rollback: bool = False
     """That change was a rollback."""
 

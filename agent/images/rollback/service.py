@@ -93,7 +93,7 @@ class RollbackService:
         if point is None:
             raise _refuse(bootconfig, "no change of its kernel, initramfs, image or cmdline is recorded", "no-rollback")
         if point.successor != compute_digest(bootconfig.body):
-            reason = "its last change is not recorded. It came from a head with an earlier release, or from a backup"
+            reason = "its last change is not recorded. It came from a backup, or is older than the record of changes"
             raise _refuse(bootconfig, reason, "no-rollback")
         return point
 

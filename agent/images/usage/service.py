@@ -20,9 +20,9 @@ from agent.files.unused.file_service import FileService
 from agent.files.upload_names import is_upload_name
 from agent.files.wire import UnaskedHead
 from agent.images.usage.image_files import UnusedImageFiles, find_files
-from agent.images.usage.unused_rules import content_of, find_users, key_of, source_of
+from agent.images.usage.unused_rules import content_of, key_of, source_of
 from agent.images.usage.watch import ImageSnapshot, ImageWatch
-from agent.images.wire import ImageKey, ImageUsage, ImageUser
+from agent.images.wire import ImageUsage
 from agent.records.record import Kind, Record
 
 
@@ -62,10 +62,9 @@ class UsageService:
         """Scan the store, and describe all images. With `refresh_peers`, the other heads scan theirs first."""
         search = await self._references.search(refresh_peers=refresh_peers)
         snapshot, files, removable = await self.find_unused(search)
-        users = await asyncio.to_thread(find_users, snapshot.objects, snapshot.urls)
         contents = await asyncio.to_thread(_list_image_files, snapshot.objects)
         found = await self._files.space.describe(contents)
-        images = await asyncio.to_thread(_describe_images, snapshot, users, files, removable, found, self._clock.now())
+        images = await asyncio.to_thread(_describe_images, snapshot, files, removable, found, self._clock.now())
         return ImageUsageReport(images, files, removable, list(search.unasked), search.blockers)
 
     async def find_unused(self, search: ReferenceSearch) -> tuple[ImageSnapshot, UnusedImageFiles, RemovableFiles]:
@@ -81,7 +80,6 @@ def _list_image_files(objects: Sequence[StoredObject]) -> list[str]:
 
 def _describe_images(
     snapshot: ImageSnapshot,
-    users: Mapping[ImageKey, list[ImageUser]],
     files: UnusedImageFiles,
     removable: RemovableFiles,
     found: Mapping[str, FileSummary],
@@ -113,7 +111,7 @@ def _describe_images(
             size=file.size,
             modified=file.modified,
             frozen=bool(image.body.get("frozen")),
-            used_by=users[key],
+            used_by=snapshot.users[key],
             unused_for=unused_for,
             unused_since=unused_since,
             frees=frees,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from agent.files.objects.links import StoredObject, Target, targets_of
 from agent.files.platform.objects import PlatformObject
@@ -56,8 +56,9 @@ def find_users(objects: Sequence[StoredObject], files: UrlsInFiles) -> dict[Imag
     return users
 
 
-def find_unused(objects: Sequence[StoredObject], files: UrlsInFiles) -> dict[ImageKey, StoredObject]:
-    """Return the images that are not frozen, and that no other object uses."""
-    users = find_users(objects, files)
+def find_unused(
+    objects: Sequence[StoredObject], users: Mapping[ImageKey, Sequence[ImageUser]]
+) -> dict[ImageKey, StoredObject]:
+    """Return the images that are not frozen, and that no other object uses. `users` is the result of `find_users`."""
     images = index_images(objects)
     return {key: image for key, image in images.items() if not users[key] and not image.body.get("frozen")}

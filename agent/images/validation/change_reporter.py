@@ -17,6 +17,7 @@ from agent.files.unused.file_service import FileService
 from agent.images.references.links import iter_image_links
 from agent.images.validation.change_warnings import (
     RelatedObjects,
+    may_affect_users,
     new_files,
     warn_about_change,
     warn_about_file,
@@ -105,7 +106,7 @@ class ChangeReporter:
         return warnings
 
     async def _read_related(self, before: Record | None, after: Record | None) -> list[Record]:
-        """Return the objects that a changed one names, and those that may name it."""
+        """Return the objects that a changed one names, and those that the change may break."""
         related: list[Record] = []
         if after is not None:
             link_targets = {link.target for link in iter_links([after])}
@@ -113,7 +114,7 @@ class ChangeReporter:
             for kind, key in link_targets | image_targets:
                 with suppress(NotFound):
                     related.append(await self._objects[Kind(kind)].get(key))
-        if before is not None and before.kind is not Kind.BOOTCONFIG:
+        if before is not None and before.kind is not Kind.BOOTCONFIG and may_affect_users(before, after):
             related += await self._objects[Kind.BOOTCONFIG].list_records()
         unique = {(record.kind, record.uid): record for record in related}
         return list(unique.values())

@@ -41,7 +41,7 @@ _CONTROL_NAMES = {"\r": "carriage return", "\n": "line feed"}
 
 
 class RelatedObjects:
-    """The objects after a change: at least those that a changed one names, and those that may name it.
+    """The objects after a change: at least those that a changed one names, and those that it may break.
 
     `boot_url` is that of the boot directory, if this head has one.
     """
@@ -82,6 +82,13 @@ def warn_about_change(before: Record | None, after: Record | None, related: Rela
         warnings += _warn_about_losses(before, after, related)
         warnings += _warn_about_checksums(before, after)
     return warnings
+
+
+def may_affect_users(before: Record, after: Record | None) -> bool:
+    """Return whether a change of an image or a repository can cause a warning about a boot configuration."""
+    if after is None or after.name != before.name or has_file(after.body) != has_file(before.body):
+        return True
+    return any(_filename(before, field) != _filename(after, field) for field in FILE_FIELDS)
 
 
 def new_files(before: Record | None, after: Record, root: Path) -> list[FileReferrer]:

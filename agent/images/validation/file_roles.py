@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from agent.base.disks.disks import Disks
-from agent.files.disk.stored_file import open_stored_file
+from agent.base.errors import NotFound, Unavailable
+from agent.files.disk.store_root import StoreRoot
+from agent.files.disk.stored_file import open_stored_file, read_file_start
 from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, declared_size, detect_kind
 from agent.files.objects.links import NOUNS, label
 from agent.images.validation.file_fields import FILE_FIELDS
@@ -87,6 +90,16 @@ async def read_start(disks: Disks, root: Path, filename: str) -> tuple[bytes, in
         length = min(file.size, DECLARED_SIZE_BYTES)
         blocks = [block async for block in file.blocks(0, length)]
         return b"".join(blocks), file.size
+
+
+def read_headers(root: Path, filenames: Iterable[str]) -> dict[str, FileHeader]:
+    """Return the header of each file that can be read. Blocks. Raises OSError if the store cannot be opened."""
+    headers = {}
+    with StoreRoot(root) as store:
+        for filename in filenames:
+            with suppress(NotFound, Unavailable):
+                headers[filename] = FileHeader.parse(read_file_start(store, filename, DECLARED_SIZE_BYTES))
+    return headers
 
 
 def detect_kind_of(start: bytes) -> str:

@@ -14,7 +14,7 @@ from agent.records.record import OBJECT_KINDS
 def complete_references(kind: str, stored: StoredRecord, body: dict[str, Any]) -> StoredRecord:
     """Return the record with the names in all its texts.
 
-    This is done when a record is read, because old agents go on writing during an upgrade. A later record has more
+    This is done each time that a record is read, and the stored one stays. A record in today's form has more
     names than fields `filename`, so it costs nothing.
     """
     if kind not in OBJECT_KINDS or len(stored.references) > bytes(stored.body).count(b'"filename"'):

@@ -79,7 +79,7 @@ def parse_error(body: bytes) -> tuple[str, int]:
     return refusal.error or refusal.message or refusal.reason, code
 
 
-def is_member_failure(status: int, body: bytes) -> bool:
+def _is_member_failure(status: int, body: bytes) -> bool:
     """Return whether an internal error comes from a layer below etcd, and so says nothing about the request.
 
     gRPC fails like this while a member stops, in other words in each version. So does raft while the leader changes.
@@ -98,7 +98,7 @@ def error_from_response(status: int, body: bytes) -> AgentError:
     if any(part in message for part in _NOT_EXECUTED_MESSAGES):
         return RetryElsewhere(f"etcd answers: {short}", sent=False)
     is_retryable = code in _RETRYABLE_CODES or any(part in message for part in _RETRYABLE_MESSAGES)
-    if is_retryable or status in (502, 503, 504) or is_member_failure(status, body):
+    if is_retryable or status in (502, 503, 504) or _is_member_failure(status, body):
         return RetryElsewhere(f"etcd answers: {short}", sent=True)
     if "compacted" in message:
         return Compacted(f"etcd no longer has that revision: {short}")

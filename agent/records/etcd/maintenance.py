@@ -141,7 +141,7 @@ class EtcdMaintenance:
         deadline = self._client.clock.monotonic() + LEARNER_REMOVAL_TIMEOUT
         while any(member.id == learner.id for member in await self._client.members()):
             if self._client.clock.monotonic() > deadline:
-                raise Conflict(f"{problem}. Agents replace it from 0.13.0 on: upgrade every head, and clean again")
+                raise Conflict(f"{problem}. The agents have not replaced it yet. Clean again in a minute")
             await asyncio.sleep(_POLL_INTERVAL)
 
     async def _is_full(self) -> bool:

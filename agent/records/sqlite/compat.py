@@ -1,4 +1,4 @@
-"""Files of 0.3.0 and earlier releases have STRICT tables, and SQLite before 3.37 calls their schema malformed.
+"""Stored databases and backups may have STRICT tables, and SQLite before 3.37 calls their schema malformed.
 
 The word changes nothing in how the rows are stored, so it can be removed from the schema's text
 (https://sqlite.org/stricttables.html, section 5). Every function blocks: call it in a thread.

@@ -20,7 +20,7 @@ from agent.config import CheckConfig
 from agent.services.health.check_state import ProbeResult
 from agent.services.health.udp_probes import probe_udp
 from agent.tls.client_errors import Failure, classify_error, describe_error
-from agent.tls.site_trust import client_context
+from agent.tls.site_trust import NO_CERTIFICATE, client_context
 
 RESOLVE_TIMEOUT = 12.0
 """Seconds. The resolver asks its third server after 10 s (resolv.conf(5))."""
@@ -70,7 +70,7 @@ class HealthProbe:
             async with asyncio.timeout(self._read_timeout):
                 trust = await self._tls_context(check.ca) if url.scheme == "https" else None
         except OSError as err:
-            why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
+            why = NO_CERTIFICATE if isinstance(err, ssl.SSLError) else err.strerror
             reason = f"cannot read {check.ca or 'the CAs of the system'}: {why or 'its disk does not answer'}"
             return ProbeResult(reason, restart_may_help=False)
         try:

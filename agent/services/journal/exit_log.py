@@ -193,7 +193,7 @@ class ExitLog:
 
     async def _log_end(self, unit: Unit, incident: Incident) -> None:
         log.info("Crash loop ended", unit=unit.name, state=unit.active_state, total_exits=incident.exits)
-        self._states.change_log.catch_up(unit.name)
+        self._states.on_crash_loop_ended(unit.name)
 
     def _is_over(self, name: str, incident: Incident) -> bool:
         unit = self._units.get(name)

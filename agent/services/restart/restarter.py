@@ -24,7 +24,7 @@ from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_start
 from agent.services.state.facts import Permission, ServiceFacts
 from agent.systemd.unit_manager import SystemdUnitManager
-from agent.systemd.units import Unit
+from agent.systemd.units import JobEnded, Unit
 
 log = structlog.get_logger()
 
@@ -43,7 +43,10 @@ class RestartCount:
 
 
 class Restarter:
-    """The scheduler of restarts. It applies the policy to the services that are down, and logs each decision once."""
+    """The scheduler of restarts. It applies the policy to the services that are down, and logs each decision once.
+
+    The `on_*` methods take the events, and pass them to its parts. Only `pauses` is also set from outside.
+    """
 
     def __init__(
         self,
@@ -89,16 +92,22 @@ class Restarter:
         self.restart_counts: dict[str, RestartCount] = {}
         """Restarts of each unit since the start of the agent."""
         self.wake = asyncio.Event()
-        """Set to call `run_once` now."""
+        """The loop that calls `run_once` waits for this event. `run_soon` and `wake_within` set it."""
 
-    def load_restart_times(self) -> None:
-        """Load the times of earlier restarts from the saved state."""
+    def restore(self, booted_at: int) -> bool:
+        """Take over the saved state, as far as it is from this boot. Returns whether the head has rebooted."""
+        is_after_boot = self._saved.detect_reboot(booted_at, self._clock.now().timestamp())
         offset = self._clock.now().timestamp() - self._clock.monotonic()
         now = self._clock.monotonic()
         # The file has wall-clock times. If the clock was set back, they must not lie in the future.
         self._restart_times = {
             name: [min(now, at - offset) for at in times] for name, times in self._saved.state.restarts.items()
         }
+        return is_after_boot
+
+    def on_connected(self, units: Mapping[str, Unit], *, is_after_boot: bool) -> None:
+        """Handle the first read of all units after a time without systemd's signals."""
+        self.dependency_failures.on_connected(units, is_after_boot=is_after_boot)
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Handle a new or changed unit."""
@@ -119,12 +128,19 @@ class Restarter:
         if affects_dependents or unit.active_state == "failed":
             self.wake_within(DECISION_DELAY)
 
-    def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
+    def on_job_ended(self, job: JobEnded, unit: Unit | None) -> None:
         """Handle the end of a job of systemd, whoever has asked for it."""
-        self._stop_awaiting_job(name)
-        self._count_restart(name)
-        self.dependency_failures.on_job_ended(name, result, unit)
-        self.wake.set()
+        self.propagated_stops.on_job_ended(job)
+        self._stop_awaiting_job(job.unit)
+        self._count_restart(job.unit)
+        self.dependency_failures.on_job_ended(job.unit, job.result, unit)
+        self.run_soon()
+
+    def on_pause_changed(self, seconds: float) -> None:
+        """Decide again now, and at the end of a pause of this length. 0 seconds mean that a pause has ended."""
+        self.run_soon()
+        if seconds:
+            self.wake_within(seconds)
 
     def on_disconnected(self) -> None:
         """Handle the loss of systemd's signals. An operator may stop a unit unnoticed now."""
@@ -179,6 +195,10 @@ class Restarter:
         # Not from `decisions`, which lags behind both a failure and a stop.
         decision = await self.decide(unit, _CAUSES.get(unit.active_state, ""), ignore_pause=True)
         return decision.type is not DecisionType.NO_RESTART
+
+    async def examine_stops(self, should_run: Callable[[Unit], bool]) -> None:
+        """Find and log the services that systemd has stopped because of another unit."""
+        await self.propagated_stops.examine(should_run)
 
     async def run_once(self, units: Mapping[str, Unit]) -> None:
         """Decide about all units that are down. Raises Unavailable if systemd or the disk does not answer."""
@@ -259,6 +279,10 @@ class Restarter:
         offset = self._clock.now().timestamp() - self._clock.monotonic()
         self._saved.state.restarts[name] = [at + offset for at in self._restart_times[name]]
 
+    def run_soon(self) -> None:
+        """Have `run_once` called without delay. It decides again about all units, and saves the state."""
+        self.wake.set()
+
     def cancel_timer(self) -> None:
         """Cancel the timer that sets `wake`."""
         if self._wake_timer is not None:
@@ -272,7 +296,7 @@ class Restarter:
         if self._wake_timer is not None and loop.time() < self._wake_timer.when() <= at:
             return
         self.cancel_timer()
-        self._wake_timer = loop.call_at(at, self.wake.set)
+        self._wake_timer = loop.call_at(at, self.run_soon)
 
     async def _apply_policy(self, unit: Unit, cause: str) -> None:
         if unit.name in self._restarting:

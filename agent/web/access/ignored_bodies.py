@@ -8,8 +8,8 @@ from contextlib import suppress
 from urllib.parse import parse_qsl
 
 from agent.base.errors import BadRequest, InvalidValue
-from agent.base.text.forms import decode_text, parse_boolean
-from agent.web.request.context import is_absent_body, parse_object
+from agent.base.text.forms import FormError, decode_text, parse_boolean
+from agent.web.request.json_bodies import is_absent_body, parse_object
 from agent.web.router import SCOPE, Route
 
 _REMARKS = (
@@ -40,7 +40,7 @@ def _parse_fields(body: bytes) -> list[tuple[str, object]] | None:
     """Return the fields of a JSON object or of a form. None for any other body."""
     if is_absent_body(body):
         return []
-    with suppress(BadRequest, UnicodeError):
+    with suppress(BadRequest, FormError):
         text = decode_text(body).strip()
         return list(parse_qsl(text, keep_blank_values=True) if _FORM.fullmatch(text) else parse_object(body).items())
     return None

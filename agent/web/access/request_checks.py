@@ -5,9 +5,22 @@ from __future__ import annotations
 from aiohttp import web
 
 from agent.base import errors
+from agent.web.connections.connection import MAX_BYTES_AHEAD, MAX_HEADER_LINE_BYTES, MAX_HEADER_LINES
 from agent.web.router import Route
 
 EXPECT_REFUSED = "this agent does not support this Expect header. Leave it out"
+BAD_HTTP = (
+    f"the request is not valid HTTP. A header may have {MAX_HEADER_LINES} lines of {MAX_HEADER_LINE_BYTES} bytes each, "
+    f"and {MAX_BYTES_AHEAD} bytes in total"
+)
+
+
+def check_header_size(request: web.BaseRequest) -> None:
+    """Raise BadRequest for a header above the limit. The connection stops only one that is still incomplete."""
+    request_line = len(f"{request.method} {request.raw_path} HTTP/1.1\r\n")
+    fields = sum(len(name) + len(b": ") + len(value) + len(b"\r\n") for name, value in request.raw_headers)
+    if request_line + fields + len(b"\r\n") > MAX_BYTES_AHEAD:
+        raise errors.BadRequest(BAD_HTTP, code="bad-http")
 
 
 def check_http_version(request: web.BaseRequest) -> None:

@@ -12,13 +12,14 @@ from agent.config import Config
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient, PeerResponse
 from agent.web.connections.event_streams import EVENT_STREAM_TYPE, split_at_events
-from agent.web.request.context import RequestContext, Result, is_absent_body, parse_object, read_body
+from agent.web.request.context import RequestContext, Result, read_body
+from agent.web.request.json_bodies import is_absent_body, parse_object
 from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""
 OUTCOME_HEADER = "X-Outcome"
-"""In the response, for the journal of the head that has forwarded. Heads before 0.8.0 do not send it."""
+"""In the response, for the journal of the head that has forwarded."""
 _OUTCOME_PATTERN = re.compile(r"changed=([01]), kept=([0-9]{1,9})")
 _REQUEST_HEADERS = ("Authorization", "If-Match", SEARCH_ID_HEADER)
 _RESPONSE_HEADERS = ("ETag", "Location", "Allow", "Cache-Control", "WWW-Authenticate", "X-Stale")

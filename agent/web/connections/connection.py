@@ -27,6 +27,8 @@ LINGERING_TIMEOUT = 5.0
 """Seconds without a byte of a refused body after which its connection is closed."""
 MAX_BYTES_AHEAD = 32 * 1024
 """Bytes that a client may send ahead of the request in progress, or for the header of one request."""
+MAX_HEADER_LINES = 128
+MAX_HEADER_LINE_BYTES = 8190
 
 ProtocolErrorHandler = Callable[[web.BaseRequest, int, BaseException | None], web.StreamResponse]
 
@@ -59,6 +61,9 @@ class HttpConnection(web.RequestHandler):
             loop=asyncio.get_running_loop(),
             keepalive_timeout=KEEPALIVE_TIMEOUT,
             access_log=None,  # type: ignore[arg-type]  # documented, and missing in its annotation
+            max_headers=MAX_HEADER_LINES,
+            max_line_size=MAX_HEADER_LINE_BYTES,
+            max_field_size=MAX_HEADER_LINE_BYTES,
             lingering_time=LINGERING_TIME,
             auto_decompress=False,  # A compressed body could expand to any size. It is refused as malformed JSON.
         )

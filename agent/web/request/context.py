@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from io import BytesIO
 from typing import Any, Generic, TypeVar, cast
 
 import msgspec
@@ -23,16 +23,16 @@ from agent.base.errors import (
     PreconditionFailed,
     Unavailable,
 )
-from agent.base.text.forms import FormError, decode_text, parse_boolean
+from agent.base.text.forms import FormError, parse_boolean
 from agent.config.values import ValueType
 from agent.web.connections.event_streams import EVENT_STREAM_TYPE, EventStreams
 from agent.web.connections.transfers import OpenTransfers
 from agent.web.metrics.counters import HttpMetrics
+from agent.web.request.json_bodies import decode_body, is_absent_body, parse_object
 from agent.web.request.token_claims import Claims
 
 T = TypeVar("T")
 
-_UNKNOWN_OR_MISSING_FIELD = re.compile(r"Object (contains unknown|missing required) field `(.*)`", re.DOTALL)
 _ETAG_LIST = re.compile(r'\d+|(?:W/)?"[!#-~]*"(?:\s*,\s*(?:W/)?"[!#-~]*")*', re.ASCII)
 _MAX_PARSED_IN_LOOP = 2**20
 """Bytes. A larger body is parsed in a thread."""
@@ -142,7 +142,7 @@ class RequestContext:
         raw = await self._read_body()
 
         def parse() -> T:
-            return convert_body({} if optional and is_absent_body(raw) else parse_object(raw), shape)
+            return decode_body(b"{}" if optional and is_absent_body(raw) else raw, shape)
 
         return await asyncio.to_thread(parse) if len(raw) > _MAX_PARSED_IN_LOOP else parse()
 
@@ -188,16 +188,15 @@ async def read_body(request: web.Request, limit: int, limit_name: str = "api.max
     too_large = ContentTooLarge(f"the body is larger than {limit} bytes ({limit_name})")
     if (request.content_length or 0) > limit:
         raise too_large
-    parts, total = [], 0
+    body = BytesIO()  # Unlike a join of the parts, it needs no second copy.
     with explain_body_errors(f"timeout: the body did not arrive within {BODY_TIMEOUT} s"):
         async with asyncio.timeout(BODY_TIMEOUT):
             await invite_body(request)
             while part := await request.content.readany():
-                total += len(part)
-                if total > limit:
+                if body.tell() + len(part) > limit:
                     raise too_large
-                parts.append(part)
-    return b"".join(parts)
+                body.write(part)
+    return body.getvalue()
 
 
 async def invite_body(request: web.Request) -> None:
@@ -219,61 +218,6 @@ def explain_body_errors(too_late: str) -> Iterator[None]:
         raise BadRequest("the client disconnected before its body had arrived") from err
 
 
-def is_absent_body(raw: bytes) -> bool:
-    """Return whether a body is empty or `null`, which Ansible's `uri` sends if a task has no body."""
-    try:
-        return decode_text(raw).strip() in ("", "null")
-    except UnicodeError:
-        return False
-
-
-def parse_object(raw: bytes) -> dict[str, Any]:
-    """Parse a JSON object. Raises BadRequest."""
-    if not raw.strip():
-        raise BadRequest("the body is empty. Send a JSON object")
-    try:
-        text = decode_text(raw)
-        value = msgspec.json.decode(text)
-        json.loads(text, object_pairs_hook=_refuse_repeated_fields)  # msgspec silently takes the last one.
-    except UnicodeError as err:
-        raise BadRequest("the body is not JSON: it is not UTF-8") from err
-    except FormError as err:
-        raise BadRequest(f"the body is ambiguous: {err}") from err
-    except (msgspec.DecodeError, ValueError, RecursionError) as err:
-        raise BadRequest(f"the body is not JSON: {str(err)[:200]}{_syntax_hint(raw)}") from err
-    if not isinstance(value, dict):
-        raise BadRequest("the body is not a JSON object. Send {...}")
-    return value
-
-
-def _refuse_repeated_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    fields: dict[str, Any] = {}
-    for name, value in pairs:
-        if fields.setdefault(name, value) != value:
-            raise FormError(f"it has the field {name[:80]!r} twice, with different values. Send it once")
-    return fields
-
-
-def _syntax_hint(raw: bytes) -> str:
-    """Return a sentence about a usual mistake in a body that is not JSON, or nothing."""
-    if re.match(rb"\s*'?\{\s*[^\s\"}/]", raw):
-        return '. Names and texts need plain double quotes, which a shell may have removed: {"name": "text"}'
-    if re.match(rb"\s*\w+=", raw):
-        return '. Send an object, not a form: {"name": "text"}'
-    if re.search(rb"(?m)^\s*(?://|/\*|#|```)", raw):
-        return ". Remove the comments, and all text around the object"
-    return ""
-
-
-def convert_body(value: dict[str, Any], shape: type[T]) -> T:
-    """Convert a parsed body to a msgspec Struct. Raises InvalidValue with the name of the wrong field."""
-    try:
-        return msgspec.convert(value, shape)
-    except msgspec.ValidationError as err:
-        fault = _field_error(str(err))
-        raise InvalidValue(f"the body is invalid: {fault}", fields=[fault]) from err
-
-
 def parse_duration(field_name: str, value: str | float, duration: ValueType[float]) -> float:
     """Return the seconds of a duration in a body: a number, or text such as "4h". Raises InvalidValue."""
     try:
@@ -287,13 +231,3 @@ def parse_duration(field_name: str, value: str | float, duration: ValueType[floa
 def invalid_field(name: str, reason: str) -> InvalidValue:
     """Return the error for one invalid field of a body."""
     return InvalidValue(f"{name}: {reason}", fields=[FieldError(name, reason)])
-
-
-def _field_error(message: str) -> FieldError:
-    """Convert msgspec's message to the name of the field and what is wrong with it."""
-    problem, _, place = message.partition(" - at `$")
-    parts = [part for part in (place.rstrip("`").lstrip("."),) if part]
-    if match := _UNKNOWN_OR_MISSING_FIELD.fullmatch(problem):
-        kind, name = match.groups()
-        return FieldError(".".join([*parts, name]), "is required" if kind == "missing required" else "is not known")
-    return FieldError(".".join(parts), problem[:1].lower() + problem[1:])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
@@ -15,8 +16,8 @@ from aiohttp.http import HttpProcessingError
 from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.errors import BadRequest, ContentTooLarge, InvalidValue
-from agent.base.text.forms import decode_text
-from agent.web.request.context import RequestContext, explain_body_errors, invite_body, parse_object
+from agent.web.request.context import RequestContext, explain_body_errors, invite_body
+from agent.web.request.json_bodies import parse_object
 from agent.web.transfer.digests import check_digests, parse_digests
 
 IDLE_TIMEOUT = 60.0
@@ -193,10 +194,7 @@ def _check_is_plain(headers: Mapping[str, str]) -> None:
 
 def _check_is_file(start: bytes) -> None:
     """Raise BadRequest if a body begins as a form or a JSON request does. Clients send any Content-Type with a file."""
-    try:
-        text = decode_text(start)
-    except UnicodeError:
-        text = ""
+    text = start.decode(json.detect_encoding(start), "replace")
     is_text = not _BINARY.search(text)
     if _MULTIPART.match(start) or (is_text and _URL_ENCODED.match(text)):
         raise BadRequest(f"the body is a form. {_SEND_THE_FILE}")

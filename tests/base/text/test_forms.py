@@ -63,7 +63,7 @@ def test_a_name_is_not_changed_into_a_uid():
 
 
 @pytest.mark.parametrize("token", [JWT, "aaa.bbb.ccc", "opaque-0123"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(
     "text",
     [
@@ -73,44 +73,90 @@ def test_a_name_is_not_changed_into_a_uid():
         "Bearer @\n",
         "Authorization: bearer @",
         "export CW_TOKEN='@'\n",
+        '# {"access_token": "former"}\n@\n',
+        f"TOKEN=@\nREFRESH_TOKEN={JWT}x\n",
         "token: @\nexpires: 2030-01-01\n",
         "# from head1.example.net\n@\n",
         "The token for head1.example.net:\n@\nIt expires in 7 days.\n",
         '{"token": "@", "expires": "2030-01-01T00:00:00Z"}',
         json.dumps({"data": {"token": {"token_type": "bearer", "refresh_token": f"{JWT}x", "access_token": "@"}}}),
         json.dumps({"token": "@", "refreshToken": f"{JWT}x"}),
-        "\x1b[1;32m@\x1b[0m\n",
+        "USER=root\r\nTOKEN=@\r\n",
+        "TOKEN=@ # for head1\nPROXY=\n",
+        "TOKEN=@\nS3_BUCKET=\n",
+        "REFRESH_TOKEN=\nTOKEN=@\n",
+        json.dumps([{"access_token": "@", "id_token": f"{JWT}x"}], indent=2),
+        "export TOKEN=@\nexport CW_REFRESH_TOKEN=other\n",
+        """TOKEN=@\nLOGIN='{"auth": "eyJwdyI6InMifQ", "token": "@"}'\n""",
+        '{"token": "Bearer @"}',
+        "@\t# for head1\r\n",
+        "export\tTOKEN='@';\n",
+        "Bearer\t@",
         json.dumps({"token": "@", "permissions": ["HeadsRead"]}, indent=2),
     ],
 )
-def test_the_token_is_found_whatever_is_around_it(text, encoding, token):
+def test_the_token_is_found_in_each_form(text, encoding, token):
     assert find_token(text.replace("@", token).encode(encoding)) == token
 
 
-@pytest.mark.parametrize("text", [f"{JWT[:30]}\n{JWT[30:]}\n", f"echo {JWT} | cw-headctl join https://10.0.0.1:52390"])
-def test_a_wrapped_token_and_one_in_a_command_are_found(text):
-    assert find_token(text.encode()) == JWT
-
-
-@pytest.mark.parametrize("text", ["@", "Token:\n@\nDone\n", "Authorization: Bearer @", "TOKEN='@'", "@.\n"])
+@pytest.mark.parametrize("text", ["@", "Token:\n@\nDone\n", "Authorization: Bearer @", "TOKEN='@'"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n  ", "\\\n"])
-@pytest.mark.parametrize("width", [30, 64, 80, 200])
-def test_a_token_can_be_wrapped_anywhere(text, newline, width):
+@pytest.mark.parametrize("width", [30, 64, 80])
+def test_no_part_of_a_wrapped_token_is_taken(text, newline, width):
     token = JWT.ljust(JWT.rindex(".") + 87, "s")
     wrapped = newline.join(token[start : start + width] for start in range(0, len(token), width))
-    assert find_token(text.replace("@", wrapped).encode()) == token
+    with pytest.raises(FormError, match="on one line"):
+        find_token(text.replace("@", wrapped).encode())
+
+
+PLACES_OF_A_JWT = ["AUTH=@", 'AUTH="Bearer @"', "cw_jwt: @", "Access token: @", 'header = "Authorization: Bearer @"']
+
+
+@pytest.mark.parametrize("place", PLACES_OF_A_JWT)
+def test_a_jwt_can_have_any_name(place):
+    assert find_token(f"USER=root\n{place}\n".replace("@", JWT).encode()) == JWT
+
+
+@pytest.mark.parametrize("place", [*PLACES_OF_A_JWT, "@", "TOKEN=@"])
+@pytest.mark.parametrize("other", ["VAULT_TOKEN=secret", "secret", "---", f"OLD={JWT}x"])
+def test_nothing_else_is_taken_in_place_of_a_jwt(place, other):
+    lines = [place.replace("@", JWT), other]
+    for ordered in (lines, reversed(lines)):
+        with pytest.raises(FormError, match="has 2 tokens"):
+            find_token("\n".join(ordered).encode())
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        {"success": True, "data": JWT},
+        {"user": "root", "access": JWT, "refresh": f"{JWT}x"},
+        {"auth-token": JWT, "refresh-token": f"{JWT}x"},
+        {"id_token": f"{JWT}x", "access_token": JWT, "token": "other"},
+        {"id-token": f"{JWT}x", "access-token": f"Bearer {JWT}"},
+        {"data": [JWT, 3600], "permissions": ["HeadsRead"]},
+        {"jwt": JWT, "session": "eyJhIjoxfQ", "csrf": {"token": "other"}},
+    ],
+    ids=range(7),
+)
+@pytest.mark.parametrize("indent", [None, 2])
+def test_the_response_to_a_login_may_have_any_keys(response, indent):
+    assert find_token(json.dumps(response, indent=indent).encode()) == JWT
 
 
 @pytest.mark.parametrize(
     ("content", "cause"),
     [
         (b" \n", "is empty"),
+        (b"TOKEN=\n", "has no token"),
         (f"{JWT}\n{JWT}x\n".encode(), "has 2 tokens"),
         (b'{"success": false, "reason": "Invalid password"}', "has no token"),
-        (b"\xff\xfe\x00", "not a text file"),
+        (f"\x1b[1;32m{JWT}\x1b[0m\n".encode(), "has no token"),
+        (JWT.encode("utf-16"), "must be UTF-8"),
+        (JWT.encode("utf-16-le"), "must be UTF-8"),
         (b"a" * 70000, "is larger"),
     ],
-    ids=range(5),
+    ids=range(8),
 )
 def test_a_file_without_exactly_one_token_is_refused(content, cause):
     with pytest.raises(FormError, match=cause):

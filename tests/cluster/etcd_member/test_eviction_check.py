@@ -27,8 +27,8 @@ class Member(MemoryMember):
     async def _ask_all(self, uids, _heads):
         self.asked += uids
         info = {"store": "etcd", "version": "0.13.0", "ca_pem": "", "cluster": CLUSTER}
-        signatures = {uid: "signed" if uid in self.listing else None for uid in uids}
-        return {uid: PeerResponse(200, {"data": {**info, "uid": uid, "signature": signatures[uid]}}) for uid in uids}
+        reports = {uid: {"is_listed": uid in self.listing, "has_quorum": True} for uid in uids}
+        return {uid: PeerResponse(200, {"data": {**info, "uid": uid, "membership": reports[uid]}}) for uid in uids}
 
     async def run_pass(self):
         """Returns the heads that it has asked."""

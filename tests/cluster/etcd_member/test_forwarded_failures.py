@@ -9,19 +9,19 @@ from aiohttp.streams import EMPTY_PAYLOAD
 from aiohttp.test_utils import make_mocked_request
 
 from agent.cluster.etcd_member.peer_routes import forward_to_etcd
+from agent.records.etcd.errors import RetryElsewhere, error_from_response
 from tests.support.fakes.memory_store import MemoryStore
 
 
 @pytest.mark.parametrize(
-    ("status", "answer", "forwarded_status"),
+    ("status", "answer", "is_retried"),
     [
-        (500, {"code": 13, "message": "server closed the stream without sending trailers"}, 503),
-        (500, {"code": 2, "message": "malformed header: missing HTTP content-type"}, 503),
-        (500, {"code": 15, "message": "etcdserver: corrupt cluster"}, 500),
-        (200, {"succeeded": True}, 200),
+        (500, {"code": 13, "message": "server closed the stream without sending trailers"}, True),
+        (500, {"code": 2, "message": "malformed header: missing HTTP content-type"}, True),
+        (500, {"code": 15, "message": "etcdserver: corrupt cluster"}, False),
     ],
 )
-async def test_a_failure_of_the_member_has_a_status_that_every_release_retries(status, answer, forwarded_status):
+async def test_after_a_failure_of_the_member_the_head_asks_another(status, answer, is_retried):
     body = json.dumps(answer).encode()
 
     async def parts():
@@ -34,4 +34,5 @@ async def test_a_failure_of_the_member_has_a_status_that_every_release_retries(s
     http = make_mocked_request("POST", "/api/v1/database/etcd/v3/kv/txn", payload=EMPTY_PAYLOAD)
     etcd = SimpleNamespace(cluster=SimpleNamespace(forward=forward))
     result = await forward_to_etcd(SimpleNamespace(http=http), etcd, MemoryStore())
-    assert (result.status, result.body) == (forwarded_status, body)
+    assert (result.status, result.body) == (status, body)
+    assert isinstance(error_from_response(result.status, result.body), RetryElsewhere) is is_retried

@@ -176,9 +176,10 @@ class Member(MemoryMember):
         """The interruptions of the member that wait for their turn."""
 
     async def request(self, *_: object, **__: object) -> PeerResponse:
-        return PeerResponse(
-            200, {"data": {"uid": PEER, "store": ETCD, "version": "0.7.0", "ca_pem": "", **self.answer()}}
-        )
+        answer = self.answer()
+        report = {"is_listed": "signature" in answer, "has_quorum": True}
+        info = {"uid": PEER, "store": ETCD, "version": "0.16.0", "ca_pem": "", "membership": report}
+        return PeerResponse(200, {"data": info | answer})
 
     async def reconcile(self) -> None:
         interruptions = SimpleNamespace(

@@ -17,9 +17,10 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 from typing_extensions import override
 
+from agent import __version__
 from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
-from agent.cluster.join.protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
+from agent.cluster.join.protocol import OLDEST_VERSION, ClusterInfo, JoinRequest, check_clocks, check_protocol
 from agent.cluster.join.server import MAX_HEADS, JoinServer
 from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
@@ -45,7 +46,7 @@ class OtherAgent:
     """The agent at the other end. `shown` is what it says of itself to everybody."""
 
     def __init__(self, uid: str, ca_pem: str = CA.pem) -> None:
-        self.shown = ClusterInfo(uid, "c", "etcd", "1", ca_pem)
+        self.shown = ClusterInfo(uid, "c", "etcd", __version__, ca_pem)
         self.time: datetime | None = None
         self.answer: PeerResponse | Unavailable | None = None
         self.asked: list[tuple[str, str | None]] = []
@@ -193,15 +194,23 @@ async def test_an_administrators_token_adds_any_number_of_heads() -> None:
     assert cluster.registry.members.heads.keys() == {ME, PEER, OTHER}
 
 
-@pytest.mark.parametrize("fields", [{"disable": [True]}, {"rhel_entitlement": "key"}])
-async def test_an_older_head_does_not_join_records_that_it_cannot_read(fields: dict[str, Any]) -> None:
+@pytest.mark.parametrize("version", ["0.15.0", "0.15.9", "0.2.0", "", "unknown"])
+async def test_a_head_before_the_last_release_is_not_admitted(version: str) -> None:
     cluster = await Cluster().start()
-    claims, older = await cluster.token(ADMIN_PERMISSION), replace(cluster.request, version="0.3.0")
-    await cluster.store.commit(Put(Kind.REPO, OTHER, {"name": "r", **fields}, "r"))
-    assert await cluster.refusal(claims, older) == "version"
-    await cluster.join_server.add_head(replace(older, version="0.4.0"), claims)
-    await cluster.store.commit(Delete(Kind.HEAD, PEER), Put(Kind.REPO, OTHER, {"name": "r", "disable": True}, "r"))
-    await cluster.join_server.add_head(older, claims)
+    claims = await cluster.token(JOIN_PERMISSION)
+    assert await cluster.refusal(claims, replace(cluster.request, version=version)) == "version"
+    await cluster.join_server.add_head(replace(cluster.request, version=OLDEST_VERSION), claims)
+
+
+async def test_a_head_joins_no_cluster_before_the_last_release() -> None:
+    agent = OtherAgent(PEER)
+    client = JoinClient(agent, StillClock())
+    for version in (OLDEST_VERSION, "0.100.0", "1.0.0"):
+        agent.shown = replace(agent.shown, version=version)
+        await client.fetch_cluster_info(invitation(_hash(CA.pem)))
+    agent.shown = replace(agent.shown, version="0.15.0")
+    with pytest.raises(Conflict, match=r"has version 0\.15\.0"):
+        await client.fetch_cluster_info(invitation(_hash(CA.pem)))
 
 
 async def test_the_cluster_refuses_invalid_join_requests() -> None:

@@ -37,8 +37,11 @@ ROSTER = heads_answer({**THREE_HEADS, FOUR: head(FOUR, "rack-d")}, self="5" * 32
 """It lacks the head that is asked, so that `doctor` does not examine this machine."""
 TEXT = "2026-11-24T00:00:00.000Z"
 """Valid both as a name and as a time."""
+PLAN: dict[str, object] = {"max_plan_bytes": 2**20}
+"""Every dry run has this optional field."""
 FIXED: dict[str, dict[str, object]] = {
     "HeadsMeta": {"self": ONE},
+    **dict.fromkeys(("RemovalMeta", "TrashMeta"), PLAN),
     "JobStatus": {"running": False, "reason": None},
 }
 """By type, the fields in which another value would fail the command, or keep it waiting."""

@@ -27,7 +27,7 @@ CHECKS = {
     ("services logs", "since"): duration().parse,
     ("services pause", "for"): PAUSE_DURATION.parse,
     ("token make", "lifespan"): LIFESPAN.parse,
-    ("token make", "permissions"): lambda names: set(names.split(",")) <= set(PERMISSIONS),
+    ("token make", "more_permissions"): lambda lists: set(",".join(lists).split(",")) <= set(PERMISSIONS),
     ("token revoke", "id"): TOKEN_ID.fullmatch,
 }
 """The arguments that have a fixed form, and that the parser passes on unchecked."""

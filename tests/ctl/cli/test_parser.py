@@ -63,32 +63,10 @@ def test_wrong_arguments_end_with_status_2(words: str) -> None:
     assert end.value.code == 2
 
 
-@pytest.mark.parametrize(
-    ("line", "warns"),
-    [
-        ("files rm --all --yes", True),
-        ("--all database clean", True),
-        ("files empty-trash --al", True),
-        ("services stop httpd --all", True),
-        ("files rm --all-heads --yes", False),
-        ("status --all", False),
-    ],
-)
-def test_a_change_warns_that_all_means_all_heads(line: str, *, warns: bool) -> None:
-    arguments = parse_arguments(line.split())
-    assert arguments.all_heads
-    assert any("--all-heads" in warning for warning in arguments.warnings) == warns
-
-
 @pytest.mark.parametrize("names", ["--since x", "--since --since x", "--watch x", "--watch", "--json"])
 def test_words_after_two_dashes_are_names_of_files(names: str) -> None:
     arguments = parse_arguments(["files", "rm", "--", *names.split()])
     assert arguments.filename == names.split()
-
-
-def test_a_name_after_two_dashes_does_not_silence_the_warning_about_all() -> None:
-    arguments = parse_arguments(["files", "rm", "--all", "--", "--all-nodes.iso"])
-    assert any("--all-heads" in warning for warning in arguments.warnings)
 
 
 def test_the_value_of_since_may_begin_with_a_dash() -> None:

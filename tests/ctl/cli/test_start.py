@@ -21,9 +21,11 @@ print(*sys.modules.keys() - before)
 """
 
 
-@pytest.mark.parametrize("words", ["heads ls", "services status httpd", "database backups", "status"])
+@pytest.mark.parametrize(
+    "words", ["heads ls", "services status httpd", "database backups", "--head status services", "status"]
+)
 def test_a_command_does_not_load_other_commands_or_slow_modules(words):
     argv = [sys.executable, "-c", PROGRAM, *words.split()]
     loaded = set(subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split())
     groups = {name.split(".")[3] for name in loaded if name.startswith("agent.ctl.commands.")}
-    assert (groups - {"shared"}, loaded & SLOW) == ({words.split()[0]}, set())
+    assert (groups - {"shared"}, loaded & SLOW) == ({words.removeprefix("--head status").split()[0]}, set())

@@ -15,7 +15,6 @@ from agent.ctl.display.errors import CliError, ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
 from agent.files.wire import StoredFile
 from agent.images.wire import ImageUsage, PruneResult
-from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import ctl, files
 from tests.support.ctl.scripted_agent import Answers, Envelope, in_turn, ok, refused, scripted
 from tests.support.ctl.virtual_time import virtual_time
@@ -88,12 +87,6 @@ def test_a_file_that_is_already_gone_does_not_count_as_kept(tmp_path: Path, name
     assert "Already gone: 500 files." in done.stdout
 
 
-@pytest.mark.parametrize(("words", "status"), [("files rm --yes", ExitStatus.OK), ("files rm", ExitStatus.FAILED)])
-def test_an_agent_that_takes_no_plan_is_asked_again_only_with_yes(tmp_path: Path, words: str, status: int) -> None:
-    with scripted(tmp_path, {DRY_RUN: without_plan(files([A])), REMOVE_ALL: in_turn(BUSY, files([A, B]))}) as agent:
-        assert ctl(agent.socket, *words.split(), operator=agree).returncode == status
-
-
 @pytest.mark.parametrize("words", ["files rm", "database clean"])
 @pytest.mark.parametrize(("code", "notices"), [("busy", 1), ("lock-lost", 0)])
 def test_a_lasting_refusal_is_a_failure(tmp_path: Path, words: str, code: str, notices: int) -> None:
@@ -163,19 +156,17 @@ def test_by_default_each_head_has_an_hour_whatever_the_request_timeout(tmp_path:
     assert time.monotonic() == pytest.approx(3600 * len(UIDS))
 
 
-@pytest.mark.parametrize(("code", "requests"), [("unknown-parameter", 1), ("invalid", 0)])
-def test_a_prune_is_repeated_only_for_an_agent_without_nowait(tmp_path: Path, code: str, requests: int) -> None:
+def test_a_prune_with_a_lock_timeout_is_not_queued(tmp_path: Path) -> None:
     image = ImageUsage(
         uid="i", name="i", source="agent", revision=1, filename=None, size=None, modified=None, frozen=False, used_by=[]
     )
     answers: Answers = {
         "POST /images/prune?dry_run=1": ok(PruneResult([image], 0, [], 0, 0, None, 0, 0)),
-        "POST /images/prune?nowait=1": refused(422, "no", code),
-        "POST /images/prune": BUSY,
+        "POST /images/prune?nowait=1": BUSY,
     }
     with scripted(tmp_path, answers) as agent:
         ctl(agent.socket, "images", "prune", "--older-than", "0", "--yes", "--lock-timeout", "0")
-    assert agent.routes.count("POST /images/prune") == requests
+    assert [route for route in agent.routes if route.startswith("POST")] == list(answers)
 
 
 def test_the_work_of_the_command_does_not_count_as_waiting() -> None:

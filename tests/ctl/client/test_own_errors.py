@@ -53,7 +53,6 @@ def recover(tmp_path, plan):
     answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": ok(THREE_HEADS, stale=9, meta={"self": ONE}),
-        "GET /images": ok([]),
         "GET /database/recover": plan,
     }
     with scripted(tmp_path, answers) as agent:
@@ -69,9 +68,17 @@ def test_a_recovery_whose_plan_fails_does_not_describe_the_copy(tmp_path):
 
 
 @pytest.mark.uid0
-def test_an_agent_without_plans_recovers_with_its_copy(tmp_path):
+def test_an_agent_without_the_method_may_have_another_version(tmp_path):
     done = recover(tmp_path, refused(405, "GET is not a method of this path", "method-not-allowed"))
-    assert "The copy on this head has 0 images" in done.stdout + done.stderr
+    assert done.returncode == 1
+    assert "The agent may have another version" in done.stderr
+
+
+def test_an_agent_that_reports_no_version_has_another_one(tmp_path):
+    with scripted(tmp_path, with_odd_services(ok({"store": "sqlite"}))) as agent:
+        done = ctl(agent.socket, "--head", TWO, "services")
+    assert done.returncode
+    assert "another version, which it does not report" in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -81,7 +88,7 @@ def test_an_agent_without_plans_recovers_with_its_copy(tmp_path):
         (("ca", "show"), "GET /head/ca"),
     ],
 )
-def test_a_missing_head_is_not_an_old_agent(tmp_path, words, route):
+def test_a_missing_head_is_no_sign_of_another_version(tmp_path, words, route):
     answers = {
         "GET /head/peerurl": ok({"version": __version__, "store": "etcd"}),
         route: refused(404, "no other head has this uid", "not-found"),

@@ -174,7 +174,9 @@ def test_a_recovery_needs_its_word(tmp_path: Path) -> None:
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": ok(THREE_HEADS, stale=12),
-        "GET /database/recover": ok(RecoveryPlan("member", "it is newer", images=7, copy_age=12.0)),
+        "GET /database/recover": ok(
+            RecoveryPlan("member", "it is newer", images=7, bootconfigs=0, repos=0, copy_age=12.0)
+        ),
     }
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "database", "recover", operator=lambda: "yes")
@@ -263,16 +265,12 @@ def test_a_load_performs_the_plan_that_was_shown(tmp_path: Path) -> None:
     assert agent.requests[-1].body == {"saved": {"records": []}, "plan": "d2"}
 
 
-@pytest.mark.parametrize(
-    ("code", "options", "is_restored"),
-    [("invalid", [], False), ("unknown-parameter", ["--dry-run"], False), ("unknown-parameter", [], True)],
-)
-def test_a_restore_goes_on_without_a_plan_only_for_an_agent_that_has_none(
-    tmp_path: Path, code: str, options: list[str], *, is_restored: bool
-) -> None:
+@pytest.mark.parametrize("code", ["invalid", "unknown-parameter"])
+def test_nothing_is_restored_without_a_plan(tmp_path: Path, code: str) -> None:
     with scripted(tmp_path, {**ANSWERS, "POST /database/restore?dry_run=1": refused(422, "no", code)}) as agent:
-        done = ctl(agent.socket, "database", "restore", "b.db", "--yes", *options)
-    assert (done.returncode == ExitStatus.OK, bool(changes(agent.routes))) == (is_restored, is_restored)
+        done = ctl(agent.socket, "database", "restore", "b.db", "--yes")
+    assert done.returncode != ExitStatus.OK
+    assert not changes(agent.routes)
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,17 @@ import pytest
 from agent.cluster.wire import RecoveryPlan
 from agent.ctl.display.errors import ExitStatus
 from agent.heads.wire import KeptHead
-from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, heads_answer, trash
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, restarting, scripted
+from tests.support.ctl.scripted_agent import (
+    NO_ROUTE,
+    Answers,
+    Envelope,
+    Request,
+    ok,
+    refused,
+    restarting,
+    scripted,
+)
 from tests.support.ctl.virtual_time import virtual_time
 
 __all__ = ["virtual_time"]
@@ -74,44 +82,27 @@ def test_a_long_plan_is_sent_in_parts(tmp_path: Path, *, fails: bool) -> None:
     assert (result["changed"], result.get("removed")) == (True, None if fails else planned)
 
 
-@pytest.mark.parametrize(
-    ("command", "route", "body", "text"),
-    [
-        ("files rm", "DELETE /head/files/unused", None, "Removed x.iso"),
-        ("files rm --force", "DELETE /head/files/unused?force=1", None, "Removed x.iso"),
-        ("files rm x.iso", "POST /head/files/remove", {"filenames": ["x.iso"]}, "Removed x.iso"),
-        ("files empty-trash", "DELETE /head/files/trash", None, "Deleted permanently: 1 file"),
-        ("files empty-trash --force", "DELETE /head/files/trash?force=1", None, "Deleted permanently: 1 file"),
-        ("heads evict --down", "DELETE /heads/down", None, f"Removed {THREE}"),
-    ],
-)
-def test_an_agent_of_0_3_gets_no_plan(tmp_path: Path, command: str, route: str, body: Any, text: str) -> None:
+def without_plan(answer: Envelope) -> Envelope:
+    """A dry run of an agent that does not take it back as a plan."""
+    status, envelope = answer
+    meta = {name: value for name, value in envelope["meta"].items() if name != "max_plan_bytes"}
+    return status, {**envelope, "meta": meta}
+
+
+@pytest.mark.parametrize("command", ["files rm", "files empty-trash", "heads evict --down"])
+def test_an_agent_that_takes_no_plan_removes_nothing(tmp_path: Path, command: str) -> None:
     answers: Answers = {
         "DELETE /head/files/unused?dry_run=1": without_plan(files([FILE])),
-        "DELETE /head/files/unused": files([FILE]),
-        "DELETE /head/files/unused?force=1": files([FILE]),
-        "POST /head/files/remove?dry_run=1": without_plan(files([FILE])),
-        "POST /head/files/remove": files([FILE]),
-        "GET /head/files/trash": ok([TRASHED]),
-        "DELETE /head/files/trash": ok([TRASHED], kept=[]),
-        "DELETE /head/files/trash?force=1": ok([TRASHED], kept=[]),
+        "GET /head/files/trash": without_plan(trash([TRASHED])),
         "DELETE /heads/down?dry_run=1": without_plan(evicted(DOWN)),
-        "DELETE /heads/down": evicted(DOWN),
+        "POST /heads/evict": NO_ROUTE,
         "GET /head/peerurl": restarting(version="0.3.0"),
     }
     with scripted(tmp_path, answers) as agent:
-        assert ctl(agent.socket, *command.split()).returncode == ExitStatus.USAGE
-        assert route not in agent.routes
         done = ctl(agent.socket, *command.split(), "--yes")
-    assert (done.returncode, agent.routes[-1], agent.requests[-1].body) == (ExitStatus.OK, route, body)
-    assert text in done.stdout
-
-
-def test_an_agent_of_0_3_deletes_no_second_copy_that_came_into_the_trash_meanwhile(tmp_path: Path) -> None:
-    answers: Answers = {"GET /head/files/trash": in_turn(ok([TRASHED]), ok([TRASHED, {**TRASHED, "slot": "08"}]))}
-    with scripted(tmp_path, answers) as agent:
-        done = ctl(agent.socket, "files", "empty-trash", operator=lambda: "empty")
-    assert (done.returncode, set(agent.routes)) == (ExitStatus.FAILED, {"GET /head/files/trash"})
+    assert done.returncode == ExitStatus.FAILED
+    assert "another version" in done.stderr
+    assert set(agent.routes) <= answers.keys()
 
 
 @pytest.mark.parametrize(("options", "query"), [([], ""), (["--force"], "?force=1")])
@@ -119,7 +110,9 @@ def test_only_force_lets_a_head_continue_alone(tmp_path: Path, options: list[str
     answers: Answers = {
         "DELETE /heads/down?dry_run=1": evicted(DOWN),
         "DELETE /heads/down?dry_run=1&force=1": evicted(DOWN, alone=True),
-        "GET /database/recover": ok(RecoveryPlan("copy", "it has no member", images=3, copy_age=60.0)),
+        "GET /database/recover": ok(
+            RecoveryPlan("copy", "it has no member", images=3, bootconfigs=0, repos=0, copy_age=60.0)
+        ),
         "POST /heads/evict": evicted(DOWN),
         "POST /heads/evict?force=1": evicted(DOWN, alone=True),
         "GET /head/peerurl": restarting(),

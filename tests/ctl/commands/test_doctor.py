@@ -47,14 +47,10 @@ def test_without_an_agent_the_doctor_checks_the_machine(tmp_path: Path) -> None:
     assert "To see why" not in doctor.stdout
 
 
-def test_findings_of_an_agent_of_0_2_get_the_new_fields(tmp_path: Path) -> None:
-    clock = {"check": "clock", "level": "warning", "subject": TWO, "detail": "it is off", "todo": "set it"}
-    invalid = {**clock, "check": "configuration", "level": "failed", "detail": "the agent cannot start again"}
-    with scripted(tmp_path, {"GET /head/doctor": ok({**REPORT, "findings": [invalid, clock]})}) as agent:
-        status = ctl(agent.socket, "--json", "status")
+def test_the_agents_finding_of_an_invalid_configuration_is_left_out(tmp_path: Path) -> None:
+    invalid = FINDING | {"check": "configuration", "cause": "configuration-invalid", "detail": "it cannot start again"}
+    with scripted(tmp_path, {"GET /head/doctor": ok({**REPORT, "findings": [invalid, FINDING]})}) as agent:
         doctor = ctl(agent.socket, "doctor", "--config", str(tmp_path / "none.ini"))
-    found = [(finding["cause"], finding["command"]) for finding in json.loads(status.stdout)["findings"]]
-    assert found == [("configuration-invalid", None), (None, None)]
     assert "it is off" in doctor.stdout
     assert "cannot start again" not in doctor.stdout, "the command checks the configuration itself"
 
@@ -140,15 +136,6 @@ def test_a_report_on_a_full_disk_leaves_nothing(tmp_path: Path, filesystem: str)
         assert not (disk.path / "r.tar.gz").exists()
     assert done.returncode == ExitStatus.FAILED
     assert "No space left on device. Name another file, such as: cw-headctl report /run/report.tar.gz" in done.stderr
-
-
-def test_the_status_of_the_first_release_is_shown(tmp_path: Path) -> None:
-    backup = {"name": "a.db", "made": "2026-11-21T00:00:00.000Z", "bytes": 2048}
-    report = {**REPORT, "backup": backup, "services": {"up": 1, "all": 2}}
-    with scripted(tmp_path, {"GET /head/doctor": ok(report)}) as agent:
-        shown = ctl(agent.socket, "status").stdout
-    assert "last backup  2.0 KiB" in shown
-    assert "1 of 2 up" in shown
 
 
 def test_doctor_points_to_dev_only_without_systemd_and_a_configuration(tmp_path):

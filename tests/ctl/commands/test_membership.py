@@ -13,7 +13,6 @@ from agent.cluster.wire import JoinResult, LeaveResult, RecoveryPlan, RecoveryRe
 from agent.ctl.display.errors import ExitStatus
 from agent.records.wire import Backup
 from agent.tokens.wire import Token
-from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer, no_sole_files
 from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
@@ -25,8 +24,6 @@ pytestmark = pytest.mark.uid0
 
 ALONE = {ONE: head(ONE, "rack-a")}
 CA = f"-----BEGIN CERTIFICATE-----\n{base64.b64encode(b'ca').decode()}\n-----END CERTIFICATE-----\n"
-OLD_BACKUP = {"name": "b.db", "bytes": 1, "made": "2026-11-24T00:00:00.000Z"}
-"""As the first agent of 0.2.0 has it."""
 JOINED = ok(JoinResult("c", ONE, TWO, already=False, steps=[]))
 
 
@@ -136,7 +133,9 @@ def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": lambda _request: next(heads),
-        "GET /database/recover": ok(RecoveryPlan("copy", "it has no member", images=0, copy_age=7200.0)),
+        "GET /database/recover": ok(
+            RecoveryPlan("copy", "it has no member", images=0, bootconfigs=0, repos=0, copy_age=7200.0)
+        ),
         "POST /database/recover": ok(
             RecoveryResult("copy", "it has no member", records=1, others=[TWO], backup=backup)
         ),
@@ -146,27 +145,7 @@ def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
         done = ctl(agent.socket, "database", "recover", "--yes")
     assert refusal.returncode == ExitStatus.USAGE
     assert "First make sure that the other heads are off" in refusal.stderr
-    assert "has 0 images, and is 7200 s old" in refusal.stderr
-    assert (done.returncode, agent.routes.count("POST /database/recover")) == (0, 1)
-    assert f"Left behind: {TWO}" in done.stdout
-
-
-def test_an_agent_of_0_2_recovers_with_its_copy(tmp_path: Path) -> None:
-    stale = ok(THREE_HEADS, stale=12)
-    heads = iter([stale, stale, heads_answer(ALONE)])
-    answers: Answers = {
-        "GET /head/peerurl": restarting(),
-        "GET /heads": lambda _request: next(heads),
-        "GET /database/recover": NO_ROUTE,
-        "GET /images": ok({}, stale=7200),
-        "POST /database/recover": ok({"records": 1, "others": [TWO], "backup": OLD_BACKUP}),
-    }
-    with scripted(tmp_path, answers) as agent:
-        refusal = ctl(agent.socket, "database", "recover")
-        done = ctl(agent.socket, "database", "recover", "--yes")
-    assert refusal.returncode == ExitStatus.USAGE
-    assert "First make sure that the other heads are off" in refusal.stderr
-    assert "has 0 images, and is 7200 s old" in refusal.stderr
+    assert "has 0 images, 0 boot configurations and 0 repositories, and is 7200 s old" in refusal.stderr
     assert (done.returncode, agent.routes.count("POST /database/recover")) == (0, 1)
     assert f"Left behind: {TWO}" in done.stdout
 
@@ -175,7 +154,9 @@ def test_a_recovery_says_which_records_it_takes_before_it_asks(tmp_path: Path) -
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": ok(THREE_HEADS, stale=12),
-        "GET /database/recover": ok(RecoveryPlan("member", "it is newer", images=7, copy_age=12.0)),
+        "GET /database/recover": ok(
+            RecoveryPlan("member", "it is newer", images=7, bootconfigs=0, repos=0, copy_age=12.0)
+        ),
     }
     with scripted(tmp_path, answers) as agent:
         refusal = ctl(agent.socket, "database", "recover")
@@ -198,7 +179,7 @@ def test_the_command_ends_only_when_the_new_agent_can_write(tmp_path: Path, comm
         "GET /head/peerurl": in_turn(*(ok({"store": "etcd", "run": run}) for run in ("old", "old", "new"))),
         "GET /heads": in_turn(stale, stale, heads_answer(ALONE)),
         "GET /head/self/sole-files": no_sole_files(ONE),
-        "GET /database/recover": ok(RecoveryPlan("copy", "", images=0, copy_age=1.0)),
+        "GET /database/recover": ok(RecoveryPlan("copy", "", images=0, bootconfigs=0, repos=0, copy_age=1.0)),
         "POST /database/recover": ok(RecoveryResult("copy", "", records=1, others=[TWO], backup=backup)),
         "POST /database/leave": ok(LeaveResult(ONE, "c", (TWO,), [])),
     }

@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from agent.ctl.commands.database.backup_views import restored
-from agent.ctl.commands.database.results import Restoration
+from agent.ctl.commands.database.backup_views import Restoration, restored
 from agent.database.wire import RestoreResult
 from tests.copies.three_heads import three_heads
 

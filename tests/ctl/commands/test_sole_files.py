@@ -15,9 +15,8 @@ from agent.ctl.commands.shared.sole_files import describe_sole_files, request_lo
 from agent.ctl.display.blocks import in_pipe
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.heads.sole_files import SoleFiles
-from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ctl, down_head, evicted
-from tests.support.ctl.scripted_agent import ok, restarting, scripted
+from tests.support.ctl.scripted_agent import NO_ROUTE, ok, restarting, scripted
 
 UID, OTHER = "3" * 32, "2" * 32
 HEAD = {"uid": UID, "description": "head3", "state": "down", "last_seen": None}
@@ -92,10 +91,11 @@ def test_the_command_names_the_files_and_succeeds(tmp_path: Path, command: str) 
     assert ("\n  rescue" in done.stderr) == ("--yes" in command)  # The plan, before the question.
 
 
-def test_an_agent_that_cannot_list_them_is_no_reason_for_a_warning(tmp_path: Path) -> None:
+def test_an_agent_that_cannot_list_them_is_a_reason_for_a_warning(tmp_path: Path) -> None:
     with scripted(tmp_path, {f"GET /head/{UID}": ok({UID: HEAD}), f"GET /head/{UID}/sole-files": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "heads", "evict", UID, "--dry-run")
-    assert (done.returncode, done.stderr) == (ExitStatus.OK, "")
+    assert done.returncode == ExitStatus.OK
+    assert "may have the only copy of files" in done.stderr
 
 
 def test_an_agent_that_does_not_answer_is_more_than_a_warning(tmp_path: Path) -> None:

@@ -27,9 +27,9 @@ def test_a_pipe_gets_whole_cells_and_times(monkeypatch: pytest.MonkeyPatch) -> N
 @pytest.mark.parametrize(
     ("width", "lines"),
     [
-        (80, ["NAME   AGE    NOTE", "alpha  3 min  it is a long sentence"]),
-        (30, ["NAME   AGE    NOTE", "alpha  3 min  it is a long ..."]),
-        (20, ["NAME   AGE", "alpha  3 min"]),
+        (80, ["NAME   AGE        NOTE", "alpha  3 minutes  it is a long sentence"]),
+        (34, ["NAME   AGE        NOTE", "alpha  3 minutes  it is a long ..."]),
+        (24, ["NAME   AGE", "alpha  3 minutes"]),
     ],
 )
 def test_an_extra_column_is_cut_or_left_out(width: int, lines: list[str]) -> None:
@@ -110,9 +110,9 @@ def test_lines_are_wrapped_below_their_label_and_by_cells() -> None:
 @pytest.mark.parametrize(
     ("text", "seconds", "shown"),
     [
-        (Message("down {}.", moment(NOON, "since ")), 200, "down for 3 min."),
-        (Message("paused {}", moment(NOON, "until ")), -4 * 3600 + 1, "paused for another 4 h"),
-        (Message("it ended {}, too", moment(NOON, "at ")), 200, "it ended 3 min ago, too"),
+        (Message("down {}.", moment(NOON, "since ")), 200, "down for 3 minutes."),
+        (Message("paused {}", moment(NOON, "until ")), -4 * 3600 + 1, "paused for another 4 hours"),
+        (Message("it ended {}, too", moment(NOON, "at ")), 200, "it ended 3 minutes ago, too"),
         (f"Removed {NOON}.tar and a/{NOON}", 200, f"Removed {NOON}.tar and a/{NOON}"),
     ],
 )
@@ -141,7 +141,7 @@ def test_states_and_levels_are_coloured() -> None:
 
 @pytest.mark.parametrize(
     ("seconds", "text"),
-    [(-1, "0 s"), (119, "119 s"), (200, "3 min"), (7200, "2 h"), (3 * 86400, "3 days"), (-600, "in 10 min")],
+    [(-1, "0 s"), (59, "59 s"), (200, "3 minutes"), (7200, "2 hours"), (3 * 86400, "3 days"), (-600, "in 10 minutes")],
 )
 def test_times_are_ages(seconds: int, text: str) -> None:
     assert format_age(NOON, NOW + seconds) == text

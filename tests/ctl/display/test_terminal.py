@@ -14,19 +14,16 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.display.errors import ExitStatus
-from tests.support.ctl.earlier_agents import without_plan
 from tests.support.ctl.running import (
     FAILED_UNIT,
     ROOT,
     THREE_HEADS,
     TWO,
-    down_head,
-    evicted,
     files,
     heads_answer,
     service,
 )
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, scripted
 from tests.support.ctl.terminal import at_terminal
 
 FAILED = service("chronyd", **FAILED_UNIT, description="d" * 300)
@@ -155,36 +152,3 @@ def test_a_command_works_without_a_standard_stream(tmp_path: Path, closed: str) 
     with scripted(tmp_path, {"GET /head/services": ok([service("x")])}) as agent:
         command = f"{sys.executable} -m agent.ctl --socket {agent.socket} services {closed}"
         assert subprocess.run(["sh", "-c", command], cwd=ROOT, capture_output=True, check=False).returncode == 0
-
-
-@pytest.mark.quick_cases(2)
-@pytest.mark.parametrize("has_grown", [True, False])
-@pytest.mark.parametrize(
-    ("command", "listing", "removal", "word"),
-    [
-        ("files rm", "DELETE /head/files/unused?dry_run=1", "DELETE /head/files/unused", "y"),
-        ("files empty-trash", "GET /head/files/trash", "DELETE /head/files/trash", "empty"),
-        ("heads evict --down", "DELETE /heads/down?dry_run=1", "DELETE /heads/down", "y"),
-    ],
-)
-def test_an_agent_that_takes_no_plan_removes_only_what_the_operator_saw(
-    tmp_path: Path, command: str, listing: str, removal: str, word: str, *, has_grown: bool
-) -> None:
-    fields = {"size": 1} | dict.fromkeys(("kind", "modified", "reason", "slot", "removed"), "-")
-    names = ["shown"]
-
-    def answer(_request: Request) -> Envelope:
-        if command == "heads evict --down":
-            return without_plan(evicted([down_head(name, "-") for name in names]))
-        status, body = without_plan(files([{**fields, "filename": name} for name in names]))
-        return status, {**body, "kept": []}
-
-    answers: Answers = {listing: answer, removal: answer, "GET /head/peerurl": restarting()}
-    with scripted(tmp_path, answers) as agent, at_terminal(agent.socket, *command.split()) as session:
-        session.expect("ontinue")
-        if has_grown:
-            names.append("later")
-        session.type(f"{word}\n")
-        assert session.wait() == (ExitStatus.FAILED if has_grown else ExitStatus.OK)
-    assert (removal in agent.routes) is not has_grown
-    assert ("would now also remove later" in session.output) is has_grown

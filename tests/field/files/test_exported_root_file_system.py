@@ -100,7 +100,7 @@ def test_no_head_is_down_while_one_exceeds_the_budget_of_its_search(site):
         assert "most of it for dumps." in exporter.run("cw-headctl", "status", check=False).stdout
         assert not seen.said(["down"], since)
 
-    exporter.configure(f"[files]\nroot = {exporter.store}\nmin_age = 1s\nunsearched = dumps\n")
+    exporter.configure(f"{OWN_STORE}unsearched = dumps\n")
     exporter.systemctl("reload", UNIT)
     wait_for(lambda: exporter.api("GET", UNUSED).status == 200, "the key to take effect")
     assert unused(exporter).keys() == {"old.iso"}

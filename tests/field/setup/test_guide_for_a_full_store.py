@@ -4,7 +4,7 @@ import pytest
 
 from agent.config import Config, FilesConfig
 from agent.ctl.commands.setup import views
-from agent.ctl.commands.setup.results import Setup
+from agent.ctl.commands.setup.views import Setup
 from tests.support.agents.daemon import ROOT
 
 PLATFORM = ("On a ClusterWare head", "install.md")

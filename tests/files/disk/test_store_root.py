@@ -14,6 +14,7 @@ from agent.files.disk.local_store import LocalFileStore
 from agent.files.disk.renames import _check_and_rename, move_in_one_step, move_own_file
 from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import StoreRoot, path_in_store
+from agent.files.file_store import PathStatus
 from tests.support.machine.disks import DISKS
 from tests.support.machine.store_files import put_overlay
 
@@ -24,6 +25,23 @@ def test_a_link_to_a_directory_is_not_entered(tmp_path: Path) -> None:
     (tmp_path / "store/link").symlink_to(tmp_path)
     with StoreRoot(tmp_path / "store") as store, pytest.raises(NotADirectoryError):
         store.stat_file("link/outside")
+
+
+def test_only_a_path_without_a_link_skips_the_check_whether_it_leads_outside(tmp_path: Path) -> None:
+    root = tmp_path / "store"
+    (root / "images").mkdir(parents=True)
+    (root / "images/inside").write_text("1")
+    (tmp_path / "outside").write_text("22")
+    (root / "up").symlink_to(tmp_path)
+    (root / "images/out").symlink_to(tmp_path / "outside")
+    (root / "images/in").symlink_to("inside")
+    with StoreRoot(root) as store:
+        assert store.stat_without_links("images/inside")
+        assert store.stat_path("images/inside") == PathStatus(1)
+        assert store.stat_path("images/in") == PathStatus(1)
+        assert store.stat_path("images/out") == PathStatus(2, is_outside=True)
+        assert store.stat_path("up/outside") == PathStatus(2, is_outside=True)
+        assert store.stat_path("../outside") is None
 
 
 def test_another_path_to_the_root_leads_into_the_store(tmp_path: Path) -> None:

@@ -202,7 +202,7 @@ async def test_a_listing_does_not_blame_a_head_that_is_up_and_searches(is_up, ex
     status = SimpleNamespace(is_up=lambda _: is_up, is_gone=lambda _: False)
     others = OtherHeads(SimpleNamespace(request=time_out), None, lambda: members, status)
     others.search_timeout = 0.001
-    failure = await others.ask(uid, "", "id")
+    failure = await others.ask(uid, {}, "id")
     assert [one.reason for one in others.list_unasked((), (), {uid: failure})] == [expected.value]
 
 

@@ -122,7 +122,7 @@ async def test_a_full_disk_waits_for_no_head(heads) -> None:
 
 
 @pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("record", [{"version": "0.4.0"}, {"version": None, "url": None}])
+@pytest.mark.parametrize("record", [{"version": None}, {"version": None, "url": None}])
 async def test_a_head_that_cannot_answer_blocks_nothing(heads, record) -> None:
     one, two = heads
     break_search(two)

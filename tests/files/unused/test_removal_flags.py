@@ -34,3 +34,9 @@ async def test_without_a_quorum_the_trash_is_emptied_only_with_force(
     await records.lose_quorum()
     await site.answer("DELETE", "/head/files/trash", status=503)
     assert len(await site.data("DELETE", "/head/files/trash?force=1")) == 1
+
+
+async def test_a_removal_by_name_has_kept_beside_data(site: ImageSite) -> None:
+    await site.add_image("live")
+    answer = await site.answer("POST", "/head/files/remove", {"filenames": ["live.img"]})
+    assert [file["filename"] for file in answer["kept"]] == ["live.img"]

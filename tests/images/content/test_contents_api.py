@@ -387,8 +387,7 @@ NO_FILES = [
     b"--b\nContent-Length: 1\ncontent-disposition: form-data; name=content\n\nx\n--b--\n",
     b'{"filename": "x.img"}',
     b' {\n  "content": {"filename": "gr\xc3\xbcn.img"}\n}\n',
-    '{"filename": "x.img"}'.encode("utf-16"),
-    '{"filename": "x.img"}'.encode("utf-8-sig"),
+    *('{"filename": "x.img"}'.encode(encoding) for encoding in ("utf-8-sig", "utf-16", "utf-16-le")),
     b'{"content": "%s"}' % (b"QUJD" * 2**16),
     b"{filename: x.img}",
     b"{}",
@@ -402,6 +401,8 @@ FILES = [
     b"{" + NEW,
     b'{"a": 1}\0\0binary',
     b"\xff\xfe\0",
+    b"]\0\0\x80" + NEW,  # The header of LZMA looks like UTF-16.
+    "<unattend>\r\n</unattend>\r\n".encode("utf-16"),
     b"--\0" + FORM_PART % (b"form-data", OLD),
     b"-- a comment\nSELECT 1;\n",
     b"[main]\nkey=value\n",

@@ -2,11 +2,10 @@
 
 import pytest
 
-from agent.base.errors import Conflict, InvalidValue
+from agent.base.errors import InvalidValue
 from agent.doctor.support_data import redact_secrets
 from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
-from agent.records.record_store import ABSENT, Put
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
@@ -15,32 +14,14 @@ KEY = "k3y.of-the-site"
 NEW_FORMS = [{"disable": [False, True]}, {"disable": []}, {"rhel_entitlement": KEY}]
 
 
-async def repos_beside(version):
-    store = MemoryStore()
-    await store.commit(Put(Kind.HEAD, "9" * 32, {"version": version}, None, ABSENT))
-    return object_records(store)[Kind.REPO]
-
-
-@pytest.mark.parametrize("version", ["0.4.0", "0.10.1", None])
-async def test_both_forms_are_stored_as_given(version):
-    repos = await repos_beside(version)
+async def test_both_forms_are_stored_as_given():
+    repos = object_records(MemoryStore())[Kind.REPO]
     await repos.create({"name": "r"})
     for fields in (*NEW_FORMS, {"disable": True, "rhel_entitlement": True}):
         assert fields.items() <= (await repos.patch("r", fields)).body.items()
     with pytest.raises(InvalidValue) as refusal:
         await repos.patch("r", {"rhel_entitlement": [KEY], "disable": [KEY]})
     assert KEY not in refusal.value.reason
-
-
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
-@pytest.mark.parametrize("fields", NEW_FORMS)
-async def test_the_new_forms_wait_for_the_last_head(version, fields):
-    repos = await repos_beside(version)
-    await repos.create({"name": "r", "disable": True, "rhel_entitlement": True})
-    for change in (repos.create({"name": "s", **fields}), repos.patch("r", fields)):
-        with pytest.raises(Conflict, match=f"head 9+ runs {version}") as refusal:
-            await change
-        assert KEY not in refusal.value.reason
 
 
 @pytest.mark.parametrize("line", ['{"rhel_entitlement": "%s"}', "rhel_entitlement=%s"])

@@ -11,7 +11,7 @@ from agent.tls.cluster_members import ClusterMembers, Head
 
 OWN, OTHER = "a" * 32, "b" * 32
 MEMBERS = ClusterMembers("cluster", OWN, {OWN: Head(""), OTHER: Head("", url="https://other")}, {}, 1)
-SILENCE = [None, PeerResponse(503, {}), PeerResponse(409, {}), PeerResponse(200, {"data": [1]})]
+SILENCE = [PeerResponse(404, {}), None, PeerResponse(503, {}), PeerResponse(409, {}), PeerResponse(200, {"data": [1]})]
 
 
 async def ask(response, *, is_up=True):
@@ -26,10 +26,6 @@ async def ask(response, *, is_up=True):
 
 async def test_an_image_that_another_head_needs_is_named():
     assert await ask(PeerResponse(200, {"data": {"i": "is booted"}})) == {"i": "is booted on another head"}
-
-
-async def test_an_earlier_release_needs_none():
-    assert await ask(PeerResponse(404, {})) == {}
 
 
 @pytest.mark.parametrize("response", SILENCE)

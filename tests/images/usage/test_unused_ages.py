@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,6 @@ import pytest
 
 from agent.files.references.roots.released_names import (
     ALL_IMAGES,
-    build_change_releases,
     build_restore_releases,
     list_releases,
 )
@@ -21,7 +19,7 @@ from agent.images.references.use_marks import build_mark, mark_uid
 from agent.images.usage.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.images.usage.watch import STATE_FILE
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete, Put
+from agent.records.record_store import Put
 from agent.tls.cluster_members import Head
 from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore
@@ -42,11 +40,6 @@ async def days(site: ImageSite, name: str = "old") -> float:
     snapshot = await site.watch.observe()
     (key,) = (key for key, image in snapshot.unused.items() if image.name == name)
     return snapshot.seconds[key] / DAY
-
-
-async def add_old_head(site: ImageSite) -> None:
-    await site.put_head("b" * 32, Head(ssh_public="", version="0.2.0"))
-    site.set("files", min_age=3600.0)
 
 
 async def test_the_age_survives_a_restart_and_a_new_description(site: ImageSite) -> None:
@@ -175,28 +168,6 @@ async def test_a_damaged_memory_starts_the_age_again(site: ImageSite, content: s
     assert await days(site) == 1
 
 
-async def test_a_brief_use_on_a_head_of_the_last_release_counts(site: ImageSite) -> None:
-    await add_old_head(site)
-    assert await days(site) == 40
-    bootconfig = Record(Kind.BOOTCONFIG, "c" * 32, 1, {"image": (await site.objects[Kind.IMAGE].get("old")).uid})
-    (release,) = build_change_releases(bootconfig, None, datetime.now(UTC))
-    await site.records.commit(release)
-    assert await days(site) == 0
-    await site.records.commit(Delete(Kind.RELEASE, release.uid))
-    site.clock.move(DAY)
-    assert await days(site) == 1
-
-
-@pytest.mark.parametrize(("off", "expected"), [(60, 40 + 60 / DAY), (3600, 0)])
-async def test_beside_such_a_head_a_long_time_off_starts_the_age_again(
-    site: ImageSite, off: float, expected: float
-) -> None:
-    await add_old_head(site)
-    await site.restart()
-    site.clock.move(off)
-    assert await days(site) == pytest.approx(expected)
-
-
 async def test_a_long_silence_of_the_platform_starts_the_age_of_its_images_again(site: ImageSite) -> None:
     await site.use_platform(images={"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}})
     await site.wait(DAY)
@@ -216,13 +187,13 @@ async def test_a_long_silence_of_the_platform_starts_the_age_of_its_images_again
 def test_only_time_that_both_clocks_show_counts(wall: float, monotonic: float, passed: float) -> None:
     before = UnusedAges(Observation(10**9, 5000), {"agent/a": UnusedAge(100, frozenset())})
     unused = {"agent/a": Record(Kind.IMAGE, "a", 1, {})}
-    after = advance(before, unused, [], Observation(wall, monotonic), was_watching=False, min_age=3600)
+    after = advance(before, unused, [], Observation(wall, monotonic), was_watching=False)
     assert after.images["agent/a"].seconds == 100 + passed
 
 
-def test_the_state_file_keeps_the_keys_of_0_3() -> None:
+def test_a_stored_state_file_opens() -> None:
     stored = {"look": {"wall": 1.0, "monotonic": 2.0, "cluster": "a", "has_old_head": False}, "images": {}}
-    assert msgspec.to_builtins(msgspec.convert(stored, UnusedAges)) == stored
+    assert msgspec.convert(stored, UnusedAges) == UnusedAges(Observation(1.0, 2.0, "a"))
 
 
 async def test_an_observation_without_a_quorum_is_not_remembered(tmp_path: Path) -> None:
@@ -257,29 +228,16 @@ async def test_a_mark_that_is_renewed_just_before_its_deletion_stays(tmp_path: P
     [
         (Observation(cluster="ours"), "ours", DAY),
         (Observation(cluster="ours"), "another", 0),
-        (Observation(cluster="ours", has_old_head=True), "ours", 0),
     ],
-    ids=["as before", "another cluster", "a head of 0.2 was upgraded meanwhile"],
+    ids=["as before", "another cluster"],
 )
 def test_the_time_off_counts_only_if_each_use_has_left_a_mark(
     before: Observation, cluster: str, seconds: float
 ) -> None:
     ages = UnusedAges(before, {"agent/a": UnusedAge(0.0, frozenset())})
     unused = {"agent/a": Record(Kind.IMAGE, "a", 1, {}, "a")}
-    after = advance(ages, unused, [], Observation(DAY, DAY, cluster), was_watching=False, min_age=3600.0)
+    after = advance(ages, unused, [], Observation(DAY, DAY, cluster), was_watching=False)
     assert after.images["agent/a"].seconds == seconds
-
-
-async def test_beside_such_a_head_a_long_time_without_a_quorum_starts_the_age_again(site: ImageSite) -> None:
-    await add_old_head(site)
-    await site.watch.observe()
-    store = site.records
-    assert isinstance(store, MemoryStore)
-    store.staleness = 9.0
-    store._notify(frozenset())
-    site.clock.move(DAY)
-    store.staleness = None
-    assert await days(site) == 0
 
 
 async def test_the_other_heads_learn_that_a_use_of_only_the_file_has_ended(site: ImageSite) -> None:

@@ -17,7 +17,7 @@ from agent.files.search_pace import SCAN_INTERVAL
 from agent.images.references.urls import ImagesByKey, UrlsInFiles
 from agent.images.usage.service import UsageService
 from agent.images.usage.store_usage import StoreUsageMeter
-from agent.images.usage.unused_rules import find_unused
+from agent.images.usage.unused_rules import find_unused, find_users
 from agent.records.record import Kind, Record
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
 from tests.support.fakes.clock import StillClock
@@ -67,7 +67,10 @@ def test_the_rule(images: dict[str, Any], bootconfig: dict[str, Any], unused: st
     own = [Record(Kind.IMAGE, uid, 1, images.get(uid, {}), name) for uid, name in NAMES.items()]
     own.append(Record(Kind.BOOTCONFIG, D, 1, bootconfig, "a"))
     for objects in (own, [PlatformObject(str(one.kind), one.uid, one.name, one.body) for one in own]):
-        assert "".join(str(image.name) for image in find_unused(objects, UrlsInFiles()).values()) == unused
+        assert (
+            "".join(str(image.name) for image in find_unused(objects, find_users(objects, UrlsInFiles())).values())
+            == unused
+        )
 
 
 async def test_an_image_called_unused_is_one_like_others(site: ImageSite) -> None:

@@ -88,7 +88,7 @@ async def test_clean_frees_a_full_etcd_although_a_member_is_lost(tmp_path: Path)
         await client.close()
 
 
-@pytest.mark.parametrize(("is_site_etcd", "advice"), [(True, "etcdctl member remove {:x}`"), (False, "upgrade every")])
+@pytest.mark.parametrize(("is_site_etcd", "advice"), [(True, "etcdctl member remove {:x}`"), (False, "Clean again")])
 async def test_a_full_learner_that_no_agent_removes_is_explained(tmp_path, monkeypatch, is_site_etcd, advice):
     monkeypatch.setattr(maintenance, "LEARNER_REMOVAL_TIMEOUT", 0.1)
     with etcd(heartbeat=50, election=500, options=[f"--quota-backend-bytes={8 * 2**20}"]) as cluster:

@@ -56,7 +56,7 @@ class Setting:
             self.clock,
             self.jobs,
             paused=self.paused.__contains__,
-            on_failure=self.supervisor.restarter.wake.set,
+            on_failure=self.supervisor.restarter.run_soon,
             on_result=self.supervisor.states.refresh,
         )
 
@@ -205,7 +205,7 @@ async def restart_for_the_check(setting):
     setting.configure(one=replace(CHECK, restart=True))
     await wait_for(lambda: ONE in setting.supervisor.restarter._down_since)
     setting.clock.move(10)
-    setting.supervisor.restarter.wake.set()
+    setting.supervisor.restarter.run_soon()
     await wait_for(lambda: "TryRestartUnit" in setting.systemd.calls)
     await wait_for(lambda: not setting.supervisor.restarter.is_restarting(ONE))
     setting.attempt = ProbeResult()
@@ -217,7 +217,7 @@ async def test_a_service_that_crashes_as_its_restart_begins_does_not_stay_down(s
     await restart_for_the_check(setting)
     assert setting.supervisor.unit(ONE).has_ended
     setting.clock.move(20)
-    setting.supervisor.restarter.wake.set()
+    setting.supervisor.restarter.run_soon()
     await wait_for(lambda: setting.supervisor.unit(ONE).is_active)
 
 

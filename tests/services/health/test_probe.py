@@ -167,7 +167,9 @@ async def test_a_renewed_ca_is_read_after_a_failure(tmp_path: Path) -> None:
         assert await probe.connect(check) == ProbeResult()
 
 
-@pytest.mark.parametrize(("content", "why"), [(None, "No such file or directory"), ("x", "no certificate in PEM")])
+@pytest.mark.parametrize(
+    ("content", "why"), [(None, "No such file or directory"), ("x", "no certificate in PEM"), ("x\0", "must be UTF-8")]
+)
 async def test_a_ca_that_cannot_be_read(tmp_path: Path, content: str | None, why: str) -> None:
     path = tmp_path / "ca.pem"
     if content is not None:

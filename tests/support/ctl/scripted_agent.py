@@ -69,6 +69,10 @@ def in_turn(*answers: Envelope) -> Callable[[Request], Envelope]:
     return lambda _request: next(remaining)
 
 
+NO_ROUTE = refused(404, "there is no such path", "no-such-path")
+"""The answer of an agent with another version."""
+
+
 def restarting(store: str = "etcd", **more: Any) -> Callable[[Request], Envelope]:
     """The answer of GET /head/peerurl, each time with another `run`."""
     runs = itertools.count()
@@ -77,10 +81,7 @@ def restarting(store: str = "etcd", **more: Any) -> Callable[[Request], Envelope
 
 @contextlib.contextmanager
 def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
-    """Run the agent until the block ends. It answers 404 to other requests.
-
-    That answer does not have the code of a missing route, which would select a fallback for an earlier agent.
-    """
+    """Run the agent until the block ends. It answers 404 to other requests."""
     script = Script(directory / "s")
 
     class Handler(BaseHTTPRequestHandler):

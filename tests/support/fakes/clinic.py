@@ -6,6 +6,7 @@ from agent.base.jobs.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding_log import FindingLog
 from agent.doctor.ignored import IgnoredFindings
+from agent.doctor.timeout_causes import TimeoutCauses
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
@@ -33,11 +34,9 @@ class Clinic:
             self.clock,
             ignored,
             60,
-            merge,
-            None,
-            self.log,
-            lambda: self.starvation,
-            lambda: self.slow_disk,
+            merge=merge,
+            finding_log=self.log,
+            timeout_causes=TimeoutCauses(ignored, self.log, lambda: self.starvation, lambda: self.slow_disk),
         )
 
     async def _look(self):

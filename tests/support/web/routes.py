@@ -6,10 +6,12 @@ from collections.abc import Collection
 from importlib import import_module
 from inspect import signature
 from types import SimpleNamespace
+from typing import cast
 
-from agent.compat.routes import with_old_names
 from agent.config import Config, LiveConfig
 from agent.heads.sole_files import SoleFiles
+from agent.images.rollback.needs import ImageNeeds
+from agent.records.record_store import RecordStore
 from agent.web.router import Route
 from agent.web.routes.openapi import with_document
 from tests.support.machine.disks import DISKS
@@ -62,11 +64,13 @@ def agent_routes(**objects: object) -> list[Route]:
     objects.setdefault("find_obstacle", no_obstacle)
     objects.setdefault("rollbacks", no_rollback_needs)
     objects.setdefault("searching_peers", SimpleNamespace(progress=None))
+    if store := objects.get("store"):
+        objects.setdefault("image_needs", ImageNeeds(cast("RecordStore", store)))
     routes = []
     for name in _MODULES:
         make = import_module(f"agent.{name}").routes
         routes += make(*(objects.get(parameter) for parameter in signature(make).parameters))
-    return with_document(with_old_names(routes, objects.get("references")))
+    return with_document(routes)
 
 
 ROUTES = agent_routes()

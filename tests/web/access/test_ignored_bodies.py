@@ -17,7 +17,7 @@ ALL = [
     b'{"dry_run": false, "why": "cleanup"}',
     b'{"dryRun": "no", "force": true, "all": true, "comment": "files: old ones"}',
     b'{"dry_run": null, "scope": "head"}',
-    '{"dry-run": 0}'.encode("utf-16"),
+    '{"dry-run": 0}'.encode("utf-8-sig"),
     b"dry_run=0&reason=disk+full",
     b'{"user": "x"}',
     b'{"requested_by": "cron", "Request-ID": 7, "ticket_id": "OPS-1", "notes": null}',

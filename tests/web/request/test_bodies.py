@@ -12,15 +12,16 @@ from hypothesis import strategies as st
 
 from agent.base.errors import BadRequest, Unavailable
 from agent.web.metrics.counters import HttpMetrics
-from agent.web.request.context import BODY_TIMEOUT, is_absent_body, parse_object, read_body
+from agent.web.request.context import BODY_TIMEOUT, read_body
+from agent.web.request.json_bodies import is_absent_body, parse_object
 from tests.base.skipping_loop import without_waiting
 from tests.support.agents.local_head import connected_heads
 from tests.support.web.http import client
 from tests.support.web.routes import ROUTES
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
-def test_a_body_can_have_the_encodings_of_windows(encoding):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_a_body_can_have_a_byte_order_mark_and_crlf(encoding):
     assert parse_object('{"name": "gr\u00fcn",\r\n"a": 1, "a": 1}\r\n'.encode(encoding)) == {
         "name": "gr\u00fcn",
         "a": 1,
@@ -31,7 +32,8 @@ def test_a_body_can_have_the_encodings_of_windows(encoding):
     ("body", "cause"),
     [
         (b'{"services": ["a"], "services": ["b"]}', "the field 'services' twice"),
-        (b'{"name": "gr\xfcn"}', "not UTF-8"),
+        (b'{"name": "gr\xfcn"}', "must be UTF-8"),
+        *(('{"a": 1}'.encode(encoding), "must be UTF-8") for encoding in ("utf-16", "utf-16-le", "utf-16-be")),
         (b"{status: start}", "double quotes"),
         (b"{'status': 'start'}", "double quotes"),
         (b"status=start&services=httpd", "not a form"),
@@ -53,7 +55,7 @@ def test_any_body_gives_an_object_or_a_bad_request(body):
         assert isinstance(parse_object(body), dict)
 
 
-@pytest.mark.parametrize("body", [b"", b"\r\n", b"null", b" null\n", "null\r\n".encode("utf-16")])
+@pytest.mark.parametrize("body", [b"", b"\r\n", b"null", b" null\n", "null\r\n".encode("utf-8-sig")])
 def test_null_is_no_body(body):
     assert is_absent_body(body)
 

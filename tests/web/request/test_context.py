@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 from msgspec import Struct
 
 from agent.base.errors import InvalidValue
-from agent.web.request.context import convert_body
+from agent.web.request.json_bodies import decode_body
 
 
 class Inner(Struct, forbid_unknown_fields=True):
@@ -35,6 +36,6 @@ class Body(Struct, forbid_unknown_fields=True):
 )
 def test_the_invalid_field_is_named(body: dict[str, Any], field: str, reason: str) -> None:
     with pytest.raises(InvalidValue) as caught:
-        convert_body(body, Body)
+        decode_body(json.dumps(body).encode(), Body)
     assert [(fault.field, fault.reason) for fault in caught.value.field_errors] == [(field, reason)]
     assert caught.value.reason == f"the body is invalid: {field}: {reason}"

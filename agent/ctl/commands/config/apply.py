@@ -6,8 +6,8 @@ from pathlib import Path
 
 from agent.ctl.commands.config import views
 from agent.ctl.commands.config.generated_files import remember_site_values, write_files
-from agent.ctl.commands.config.results import AppliedConfig
 from agent.ctl.commands.config.running_agent import find_fix, find_pending, find_values_in_use
+from agent.ctl.commands.config.views import AppliedConfig
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import degraded_if
 from agent.ctl.display.result import Result

@@ -9,7 +9,7 @@ from agent.config import Config, ConfigError, load
 from agent.config.scan_places import find_place_problem
 from agent.config.sections import TFTP_ROOTS
 from agent.ctl.commands.config import views
-from agent.ctl.commands.config.results import CheckedConfig
+from agent.ctl.commands.config.views import CheckedConfig
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result

@@ -12,7 +12,7 @@ from agent.config.description import Setting, describe
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.config import views
-from agent.ctl.commands.config.results import ShownConfig
+from agent.ctl.commands.config.views import ShownConfig
 from agent.ctl.commands.shared.options import DEFAULT_CONFIG, Arguments
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.result import Result

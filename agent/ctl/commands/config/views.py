@@ -1,16 +1,46 @@
-"""The output of cw-headctl config."""
+"""The output of cw-headctl config, and the values that it renders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
+from typing import NamedTuple
 
-from agent.base.text.advice import Message, ctl
+from agent.base.text.advice import Command, Message, Text, ctl
+from agent.config import Config, ConfigError
 from agent.config.description import Setting
-from agent.ctl.commands.config.results import AppliedConfig, CheckedConfig, ShownConfig
 from agent.ctl.display.blocks import Block, Labelled, Line, Table, Verbatim
+from agent.ctl.display.errors import CliError
 from agent.ctl.host.applied_config import format_warnings
+
+
+class ShownConfig(NamedTuple):
+    """The settings of the agent, or else those of the file."""
+
+    path: Path
+    settings: Sequence[Setting]
+    is_in_force: bool = False
+    pending: Sequence[Setting] = ()
+    """The settings of the file that the agent does not use yet."""
+    agent_error: CliError | None = None
+    file_error: ConfigError | None = None
+
+
+class CheckedConfig(NamedTuple):
+    """A valid configuration, and what is needed to apply it."""
+
+    path: str
+    config: Config
+    todo: Sequence[Text]
+
+
+class AppliedConfig(NamedTuple):
+    """What `apply` has changed, and what is left."""
+
+    config: Config
+    done: Sequence[str]
+    todo: Sequence[Text | Command]
 
 
 def settings_for_pipe(shown: ShownConfig) -> Iterator[Block]:

@@ -1,4 +1,4 @@
-"""The output of the commands that back up, restore, save and load the records."""
+"""The output of the commands that back up, restore, save and load the records, and the values that it renders."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from msgspec import Struct
+
 from agent.base.text.advice import Message, ctl, moment, new_token_command
 from agent.base.text.formatting import format_bytes, join_some
-from agent.ctl.commands.database.results import Restoration, RestoreProposal, SavedFile
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
 from agent.ctl.display.formats import format_count
-from agent.database.wire import LoadPlan, LoadResult, ObjectChange, RestorePlan
+from agent.database.wire import LoadPlan, LoadResult, ObjectChange, RestorePlan, RestoreResult
 from agent.records.wire import Backup
 
 _MAX_FILENAMES = 20
@@ -19,6 +20,38 @@ _MAX_FILENAMES = 20
 _NO_BACKUPS = Message(
     "There are no backups yet. The agent makes one a day. To make one now: {}", ctl("database", "backup")
 )
+
+
+class RestoreSource(Struct, frozen=True):
+    """The backup for a restore. `size` is bytes."""
+
+    name: str
+    size: int
+    content: bytes | None = None
+    """Set for a file that is not among the agent's backups. The agent may not be able to read it, so it is sent."""
+
+
+class RestoreProposal(Struct, frozen=True):
+    """What the operator confirms before a restore."""
+
+    source: RestoreSource
+    plan: RestorePlan
+
+
+class Restoration(Struct, frozen=True):
+    """What `restore` has done. `file` is the backup as the operator has named it."""
+
+    file: str
+    result: RestoreResult
+
+
+class SavedFile(Struct, frozen=True):
+    """What `save` has written. These are also the fields of its JSON."""
+
+    file: str
+    bytes: int
+    records: Mapping[str, int]
+    """The number of records, by kind."""
 
 
 def backups_for_pipe(backups: Sequence[Backup]) -> Iterator[Block]:
@@ -72,8 +105,7 @@ def restore_plan(plan: RestorePlan) -> Iterator[Block]:
 
 def restore_proposal(proposal: RestoreProposal) -> Iterator[Block]:
     """Render the plan of a restore, and its consequences."""
-    if proposal.plan:
-        yield from restore_plan(proposal.plan)
+    yield from restore_plan(proposal.plan)
     size = format_bytes(proposal.source.size)
     yield f"The backup {proposal.source.name}, {size}, replaces all images, boot configurations and repositories."
     yield "Later changes are lost. The heads of the cluster stay."

@@ -40,7 +40,7 @@ def clean_database(arguments: Arguments) -> Result[CleanPlan] | Result[CleanResu
     planned = request(arguments.agent, PLAN_CLEAN, doing=_CLEAN)
     plan = planned.data
     if not plan.actions:
-        as_json = {**planned.raw_data, "performed": [], "skipped": [], "backup": None}
+        as_json: dict[str, object] = {**planned.raw_data, "performed": [], "skipped": [], "backup": None}
         status = degraded_if(plan.store_error and not arguments.dry_run)
         return Result(plan, views.nothing_to_clean, json=as_json, exit_status=status, changed=False)
     shown = Result(plan, views.clean_plan, json=planned.raw_data, to_confirm=_identify_actions(plan))

@@ -21,9 +21,8 @@ def checked(check: CheckResult) -> Iterator[Block]:
         (finding.kind, finding.uid, finding.field, finding.target or None, finding.reason) for finding in check.findings
     ]
     yield Table(("kind", "uid", "field", "target", Prose("finding")), rows)
-    steps = dict(zip(check.problems, check.problem_steps, strict=False))  # An older agent sends no steps.
-    for problem in check.problems:
-        yield Message("Problem: {}", Message.from_steps(steps.get(problem, ()), problem))
+    for problem, steps in zip(check.problems, check.problem_steps, strict=True):
+        yield Message("Problem: {}", Message.from_steps(steps, problem))
     amounts = ", ".join(format_count(amount, kind) for kind, amount in check.records.items() if amount)
     if not amounts:
         amounts = "not known" if check.problems else "none"

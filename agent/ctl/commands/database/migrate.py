@@ -1,4 +1,4 @@
-"""cw-headctl database migrate, which exists for the scripts of earlier releases."""
+"""cw-headctl database migrate: moves the records of a single head from SQLite to etcd."""
 
 from __future__ import annotations
 

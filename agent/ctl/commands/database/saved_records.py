@@ -12,9 +12,10 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from agent.base.text.advice import Message, ctl, operands
+from agent.base.text.forms import MUST_BE_UTF8
 from agent.ctl.client.api import decode, request
 from agent.ctl.commands.database import backup_views as views
-from agent.ctl.commands.database.results import SavedFile
+from agent.ctl.commands.database.backup_views import SavedFile
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.shared.signals import create_file
 from agent.ctl.display.errors import CliError, ExitStatus
@@ -81,13 +82,14 @@ def _read_document(path: str) -> dict[str, Any]:
         if content.startswith(b"SQLite format"):
             reason = Message("it is a backup. Use: {}", ctl("database", "restore", *operands(path), root=True))
             raise CliError(Message("cannot load {}: {}", path, reason), ExitStatus.USAGE)
-        saved = json.loads(content)
+        saved = json.loads(content.decode("utf-8-sig"))
     except OSError as err:
         raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None
     except (ValueError, RecursionError) as err:
         if path != "-" and (packed := describe_packed(path, content, "load")):
             raise CliError(Message("cannot load {}: {}", path, packed), ExitStatus.USAGE) from None
-        raise CliError(f"cannot load {path}: it is not JSON ({err}). {advice}", ExitStatus.USAGE) from None
+        why = MUST_BE_UTF8 if isinstance(err, UnicodeError) or b"\0" in content else err
+        raise CliError(f"cannot load {path}: it is not JSON ({why}). {advice}", ExitStatus.USAGE) from None
     if isinstance(saved, dict) and saved.get("success"):
         saved = saved.get("data")
     if not isinstance(saved, dict) or "records" not in saved:

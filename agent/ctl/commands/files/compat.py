@@ -1,4 +1,4 @@
-"""What the commands for files must know about earlier releases."""
+"""What the commands for files must know about an agent of 0.16.0."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from agent.ctl.display.errors import CliError
 
 @contextmanager
 def explain_local_trash(agent: AgentEndpoint, doing: str) -> Iterator[None]:
-    """Reword the refusal of an agent before 0.17.0, which lets no other head empty its trash."""
+    """Reword the refusal of an agent of 0.16.0, which lets no other head empty its trash."""
     try:
         yield
     except CliError as err:

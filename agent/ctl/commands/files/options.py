@@ -6,14 +6,13 @@ import argparse
 from argparse import ArgumentParser
 
 from agent.base.arguments.argparse_internals import Subparsers
-from agent.base.text.forms import FormError, doubt_rate, parse_rate
+from agent.base.text.forms import FormError, parse_rate
 from agent.ctl.commands.files.copies import sync, verify
 from agent.ctl.commands.files.remove import remove_files
 from agent.ctl.commands.files.store import accept_empty, list_missing, list_references, list_unused, show_usage
 from agent.ctl.commands.files.trash import empty_trash, list_trash, restore
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
 from agent.ctl.commands.shared.options import add_lock_timeout_option
-from agent.ctl.display.output import eprint
 from agent.files.paths import escape_non_utf8
 
 _FILE_HELP = "only this file, as `cw-headctl files references` lists it"
@@ -94,11 +93,8 @@ def _add_names(parser: ArgumentParser, nargs: str, text: str) -> None:
 
 def _parse_rate(text: str) -> int:
     try:
-        rate = parse_rate(text)
+        return parse_rate(text)
     except FormError as err:
         raise argparse.ArgumentTypeError(str(err)) from None
     except (ValueError, OverflowError):
         raise argparse.ArgumentTypeError("must be bytes a second, such as 50M, or 0 for no limit") from None
-    if doubt := doubt_rate(text):
-        eprint(f"Warning: {doubt}")
-    return rate

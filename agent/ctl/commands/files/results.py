@@ -36,8 +36,6 @@ class DiskShares(Struct, frozen=True):
     """What uses the store's disk."""
 
     usage: StoreUsage
-    has_entries: bool
-    """The agent can measure a directory. One before 0.9.0 cannot."""
     has_quorum: bool
     caveats: Caveats | None
 

@@ -35,7 +35,7 @@ class RemovalAnswer:
 
 
 def select_details(raw_meta: Mapping[str, object], *names: str) -> dict[str, object]:
-    """Return these fields and what the search could not know, unless empty. An agent before 0.5.0 has none."""
+    """Return these fields and what the search could not know, unless empty."""
     names = (*names, "unmanaged", "caveats", "unread", "blockers", "unasked")
     return {name: raw_meta[name] for name in names if raw_meta.get(name)}
 

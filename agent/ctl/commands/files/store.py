@@ -70,10 +70,7 @@ def show_usage(arguments: Arguments) -> Result[DiskShares] | Result[DirectoryLis
     if arguments.directory is not None:
         return _show_directory(arguments)
     reply = request(arguments.agent, MEASURE_STORE, doing="measure the file store")
-    has_entries = reply.meta.get("has_entries", False)
-    disk = DiskShares(
-        reply.data, has_entries=has_entries, has_quorum=reply.stale_seconds is None, caveats=reply.meta.get("caveats")
-    )
+    disk = DiskShares(reply.data, has_quorum=reply.stale_seconds is None, caveats=reply.meta.get("caveats"))
     return Result(disk, usage_views.disk_usage, json=reply.raw_data)
 
 

@@ -51,8 +51,7 @@ def disk_usage(disk: DiskShares) -> Iterator[Block]:
         yield Message("To see the trash: {}", ctl("files", "trash"))
         if disk.has_quorum and may_advise_removal(disk.caveats):
             yield Variant(None, _EMPTY_TRASH_HINT)
-    if disk.has_entries:
-        yield Variant(None, USAGE_HINT)
+    yield Variant(None, USAGE_HINT)
     yield from format_caveats(disk.caveats)
 
 

@@ -15,7 +15,7 @@ from agent.heads.wire import DownHead, HeadSummary, Maintenance, StopCheck
 from agent.peers.head_status import QuorumState
 
 _HIDDEN_FIELDS = ("ca_pem", "generation", "edition", "joined_with")
-"""Only --json shows these: a long one, and three constants."""
+"""Only --json shows these: a long one, and three constants that a head of 0.16.0 sends."""
 _VERBATIM_FIELDS = ("uid", "description", "ssh_public")
 _TIME_FIELDS = ("joined", "maintenance", "last_seen", "since")
 _MAY_BE_CUT_OFF = "This head itself may be cut off from the others."

@@ -19,7 +19,7 @@ LoggedErrors = dict[str, tuple[str, ...]]
 def request_errors(agent: AgentEndpoint, service: ServiceResult, ended: Collection[str] = ()) -> LoggedErrors:
     """Return the errors of a service and of those that its action has affected. It raises no CliError."""
     step = service.actions[-1]
-    if step.began is None:  # The agent is older than 0.9.0.
+    if step.began is None:  # The action was not tried.
         return {}
     found = {}
     for name in (service.name, *step.affected):

@@ -19,7 +19,7 @@ from agent.ctl.commands.config.running_agent import find_fix, find_pending, is_a
 from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.commands.setup import views
 from agent.ctl.commands.setup.config_draft import ConfigDraft, draft_config
-from agent.ctl.commands.setup.results import Setup
+from agent.ctl.commands.setup.views import Setup
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus, after_changes
 from agent.ctl.display.output import eprint

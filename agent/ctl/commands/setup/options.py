@@ -8,7 +8,7 @@ from agent.base.arguments.options import CommaList
 from agent.base.text.forms import normalize_uid
 from agent.ctl.commands.setup.install import install_agent
 from agent.ctl.commands.setup.remove import remove_agent
-from agent.ctl.commands.setup.results import Setup, Uninstallation
+from agent.ctl.commands.setup.views import Setup, Uninstallation
 from agent.ctl.commands.shared.declaration import set_command
 from agent.ctl.commands.shared.options import Arguments, add_config_option
 from agent.ctl.commands.shared.url_option import warn_of_url_list

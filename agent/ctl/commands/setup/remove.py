@@ -9,7 +9,7 @@ from agent.base.text.advice import Message, ctl
 from agent.config import Config, ConfigError, load
 from agent.ctl.commands.setup import views
 from agent.ctl.commands.setup.config_draft import OPTION_KEYS
-from agent.ctl.commands.setup.results import Uninstallation
+from agent.ctl.commands.setup.views import Uninstallation
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.blocks import Line
 from agent.ctl.display.errors import CliError, ExitStatus

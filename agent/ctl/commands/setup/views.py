@@ -1,18 +1,40 @@
-"""The output of cw-headctl setup."""
+"""The output of cw-headctl setup, and the values that it renders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
 
+from agent.config import Config
+from agent.config.description import Setting
 from agent.ctl.commands.config.views import name_setting
-from agent.ctl.commands.setup.results import Setup, Uninstallation
 from agent.ctl.commands.shared.findings import format_findings, summarize
 from agent.ctl.display.blocks import Block, Diagnostic, Line
 from agent.ctl.host.applied_config import format_warnings
-from agent.doctor.finding import Level
+from agent.doctor.finding import Finding, Level
 from agent.files.existing_site import GUIDE
 
 _PLATFORM_GUIDE = '"On a ClusterWare head" in the manual'
+
+
+class Setup(NamedTuple):
+    """What `setup` has changed, and the state of the head afterwards."""
+
+    done: Sequence[str]
+    config: Config
+    kept: Sequence[Setting]
+    """The values that are neither the site's nor the defaults. Whoever removes a key may expect its default."""
+    findings: Sequence[Finding] = ()
+    is_existing_site: bool = False
+    """The store is new to the agent, and has files."""
+
+
+class Uninstallation(NamedTuple):
+    """What `setup --remove` has changed, and the paths that stay."""
+
+    done: Sequence[str]
+    kept: Sequence[str | Path]
 
 
 def started(setup: Setup) -> Iterator[Block]:

@@ -44,7 +44,8 @@ def _read_finding(given: Mapping[str, Any]) -> Finding:
         values["action"] = FindingAction(action["title"], action["method"], action["path"], action["body"])
     values |= {name: tuple(given.get(name, ())) for name in ("journal", "items")}
     values |= {name: read_steps(given.get(name)) for name in ("steps", "detail_steps")}
-    return Finding(**values | {"level": Level(given["level"])})
+    values["level"] = Level(given["level"])
+    return Finding(**values)
 
 
 def format_findings(findings: Iterable[Finding]) -> list[Line]:

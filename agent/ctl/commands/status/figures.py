@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from agent.base.text.advice import Message, Text, moment
-from agent.base.text.formatting import format_bytes, format_disk_space
-from agent.ctl.display.formats import format_count, format_span
+from agent.base.text.formatting import format_bytes, format_disk_space, format_duration
+from agent.ctl.display.formats import format_count
 from agent.doctor.wire import (
     BackupLine,
     CertificateLine,
@@ -90,7 +90,7 @@ def format_store(store: StoreLine | None, *, with_age: bool = False) -> str | No
     text = format_disk_space(store.used, store.free)
     if scan := store.scan:
         files = format_count(scan.files, "file")
-        when = f"scan {format_span(scan.ago)} ago" if with_age else "last scan"
+        when = f"scan {format_duration(scan.ago, at_least=2)} ago" if with_age else "last scan"
         text += f"; {when}: {files}, {scan.unused} unused ({format_bytes(scan.unused_bytes)})"
         if scan.unmanaged:
             text += f", {scan.unmanaged} of the site without a reference ({format_bytes(scan.unmanaged_bytes)})"

@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from agent.base.text.head_names import name_heads
 from agent.doctor.finding import Finding, Level, sort_for_reading
 from agent.doctor.wire import HeadLine, Report
 from agent.services.wire import Service
@@ -30,9 +29,8 @@ class Status(Struct, frozen=True):
 
     @property
     def names(self) -> dict[str, str]:
-        """The names of the heads, by uid. An agent before 0.6.0 reports only descriptions."""
-        by_description = name_heads({member.uid: {"description": member.description} for member in self.heads})
-        return {member.uid: member.name or by_description[member.uid] for member in self.heads}
+        """The names of the heads, by uid."""
+        return {member.uid: member.name for member in self.heads}
 
     @property
     def problems(self) -> list[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.ctl.client.api import request
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.token import views
-from agent.ctl.commands.token.results import Revocation, TokenList
+from agent.ctl.commands.token.views import Revocation, TokenList
 from agent.ctl.display.result import Result
 from agent.tokens.wire import LIST_TOKENS, REVOKE_TOKEN
 

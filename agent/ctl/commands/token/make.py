@@ -5,13 +5,14 @@ from __future__ import annotations
 from msgspec.structs import asdict
 
 from agent.base.text.advice import Message, ctl
+from agent.base.text.forms import split_list
 from agent.ctl.client.agent_info import get_cluster_info
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.shared.membership import form_cluster, read_ca_sha256
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.token import views
-from agent.ctl.commands.token.results import Invitation
+from agent.ctl.commands.token.views import Invitation
 from agent.ctl.display.errors import CliError, ExitStatus, after_changes
 from agent.ctl.display.result import Result
 from agent.heads.wire import SHOW_HEAD
@@ -24,11 +25,12 @@ def make_token(arguments: Arguments) -> Result[Token] | Result[Invitation]:
     """Make a token, or the command with which another head joins."""
     if arguments.join:
         return _invite(arguments)
-    if not (arguments.lifespan and arguments.permissions):
+    lists = [*arguments.permissions, *arguments.more_permissions]
+    permissions = tuple(name for text in lists for name in split_list(text))
+    if not (arguments.lifespan and permissions):
         example = ctl("token", "--lifespan", "7d", "--permissions", "HeadsRead", root=True)
         reason = Message("cannot make a token: add --join, or --lifespan and --permissions. For example: {}", example)
         raise CliError(reason, ExitStatus.USAGE)
-    permissions = tuple(arguments.permissions.replace(",", " ").split())
     body = TokenRequest(permissions, arguments.lifespan, arguments.subject or "root")
     reply = request(arguments.agent, MAKE_TOKEN, body, doing="make a token")
     return Result(reply.data, views.token_made, json=reply.raw_data, changed=True)

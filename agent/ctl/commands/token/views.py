@@ -1,13 +1,37 @@
-"""The output of cw-headctl token."""
+"""The output of cw-headctl token, and the values that it renders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+
+from msgspec import Struct
 
 from agent.base.text.advice import Message, command, ctl
-from agent.ctl.commands.token.results import Invitation, Revocation, TokenList
 from agent.ctl.display.blocks import Block, Prose, Table, Verbatim, age
 from agent.tokens.wire import Token, TokenRecord
+
+
+class Invitation(Struct, frozen=True):
+    """What another head needs to join this one's cluster. These are also the fields of the JSON."""
+
+    url: str
+    token: str
+    ca_sha256: str
+    expires: str
+
+
+class TokenList(Struct, frozen=True):
+    """The tokens by id. Until `unlisted_until`, tokens of an earlier version may be valid too."""
+
+    tokens: Mapping[str, TokenRecord]
+    unlisted_until: str | None
+
+
+class Revocation(Struct, frozen=True):
+    """A revoked token. Its record has no issuer if the id was not listed."""
+
+    id: str
+    record: TokenRecord
 
 
 def token_made(made: Token) -> Iterator[Block]:

@@ -8,7 +8,8 @@ from agent.base.text.advice import Text
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject, iter_links, targets_of
 from agent.files.references.graph import Source
-from agent.files.references.words.scanner import scan_field, scan_names
+from agent.files.references.roots.field_scans import FieldScans
+from agent.files.references.words.scanner import scan_names
 from agent.files.wire import FileReferrer
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind
@@ -21,12 +22,16 @@ def key_of(stored_object: StoredObject) -> ObjectKey:
     return type(stored_object), stored_object.kind, stored_object.uid
 
 
-def scan_objects(objects: Iterable[StoredObject]) -> Iterator[tuple[StoredObject, Source, FileReferrer]]:
+def scan_objects(
+    objects: Iterable[StoredObject], scans: FieldScans, *, with_free_text: bool = True
+) -> Iterator[tuple[StoredObject, Source, FileReferrer]]:
     """Yield each field of these objects as a root. A field `filename` has its value in the referrer."""
     for one in objects:
         for field, text, is_file in iter_texts(one.body):
-            scan = scan_field(text, is_file=is_file, is_free_text=is_free_text(field))
-            yield one, Source(scan), FileReferrer(text if is_file else "", one.kind, one.uid, one.name, field)
+            is_free = is_free_text(field)
+            if with_free_text or not is_free:
+                scan = scans.scan(text, is_file=is_file, is_free_text=is_free)
+                yield one, Source(scan), FileReferrer(text if is_file else "", one.kind, one.uid, one.name, field)
 
 
 def scan_released(reasons: Mapping[str, Text]) -> dict[Source, Text]:

@@ -107,7 +107,7 @@ async def list_releases(store: RecordStore, *, with_marks: bool = False) -> list
 def find_deleted(
     before: Iterable[ReleasedNames], present: Iterable[ReleasedNames], now: datetime
 ) -> list[ReleasedNames]:
-    """Return the releases that have left the database. A head with version 0.3.0 deletes them by its own periods."""
+    """Return the releases that have left the database. Another head may have deleted them early."""
     same = {replace(one, at=now) for one in present}
     gone = (one for one in before if not one.everything and replace(one, at=now) not in same)
     return [replace(one, at=min(one.at, now)) for one in gone]
@@ -176,7 +176,7 @@ async def agree_on_periods(store: RecordStore, now: datetime, files: FilesConfig
     """Return the longest `min_age` and `trash_ttl` in the cluster. No head may delete a release before those end.
 
     A head that needs more than `_USUAL_PERIODS` renews a claim daily. A claim has the form of a mark without a name,
-    which heads of all versions leave alone. Raises Unavailable if the database cannot be read.
+    so `delete_expired` leaves it alone. Raises Unavailable if the database cannot be read.
     """
     own = (files.min_age, files.trash_ttl)
     records = [(record, _read(record)) for record in await store.list_records(Kind.RELEASE)]
@@ -208,7 +208,7 @@ async def delete_expired(
     """Delete expired releases, except those that are `held` or `kept`. `steady_for` as for `is_expired`.
 
     A time after `now` is corrected. Otherwise a clock that was ahead would keep the names for too long. A release that
-    is `held` gets a new time halfway to its expiry, because heads with version 0.2.0 look at the time alone.
+    is `held` gets a new time halfway to its expiry, so that its age alone never makes it expire.
     Without a quorum nothing changes. Raises Unavailable if the database cannot be read.
     """
     if not store.has_quorum:

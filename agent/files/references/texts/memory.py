@@ -111,7 +111,7 @@ class TextFileState(Struct, frozen=True):
     """Names are in the form of `agent.records.file_references`."""
 
     names: frozenset[str] = frozenset()
-    """What texts named for certain at the last search. Until 0.4.0: all their words."""
+    """What texts named for certain at the last search. A stored list may have further words."""
     released: dict[str, float] = {}
     """Those that have gone since (`release_names`)."""
     guessed: frozenset[str] = frozenset()
@@ -219,3 +219,9 @@ def _make_answer(texts: Sequence[KnownText]) -> TextsAnswer:
 
 
 READ_TEXTS = Endpoint("GET", "/head/files/texts", TextsAnswer)
+DIGESTS_HEADER = "X-Text-Digests"
+"""On a request for fresh texts: the digest of each head's texts, as the head that asks has them, as `uid=digest&...`.
+
+The head that searches then fetches only the texts that it lacks. Otherwise one request would make each head ask every
+other.
+"""

@@ -41,7 +41,7 @@ def hide_secrets(text: str, line: Line, scan: Callable[[str], Line]) -> Line:
 
 
 def hide_hashes(line: Line) -> Line:
-    """Mark the words that are a hash by their own look. That is all that the saved words of an earlier release show.
+    """Mark the words that are a hash by their own look. Saved words may lack the mark, and have no context.
 
     GRUB's hash is left out. It has no variable, and is longer than the name of any file.
     """

@@ -45,3 +45,13 @@ async def test_a_file_of_the_wrong_kind_is_refused_with_the_right_command(tmp_pa
     assert (restored.returncode, f"database load {saved}" in restored.stderr) == (ExitStatus.USAGE, True)
     assert restored_packed.returncode == ExitStatus.FAILED
     assert (loaded.returncode, f"database load {packed}.unpacked" in loaded.stderr) == (ExitStatus.USAGE, True)
+
+
+@pytest.mark.uid0
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "latin-1"])
+def test_saved_records_must_be_utf_8(tmp_path, encoding):
+    file = tmp_path / "records.json"
+    file.write_text('{"records": [], "by": "J\u00fcrgen"}', encoding)
+    done = ctl(tmp_path / "none", "database", "load", str(file))
+    assert done.returncode == 2
+    assert f"{file}: it is not JSON (it must be UTF-8" in done.stderr

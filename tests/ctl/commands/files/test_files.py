@@ -45,22 +45,6 @@ def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
     assert data == json.loads(encode({"unused": [FILE], "kept": kept, "skipped": skipped, "changed": False}))
 
 
-def test_an_agent_of_0_2_has_the_command_for_a_kept_file_only_in_the_text(tmp_path: Path) -> None:
-    kept = [
-        {"filename": "young", "reason": "is only 5 s old"},
-        {"filename": "old/a.iso", "reason": "old is not writable. Run: chmod g+w old"},
-    ]
-    skipped = [{"filename": "secret", "reason": "is not readable. Run: chmod g+rx secret"}]
-    meta = {"files": 1, "bytes": FILE.size, "scanned": 3, "took": 0.0, "kept": kept, "skipped": skipped}
-    with scripted(tmp_path, {"GET /head/files/unused": ok([FILE], meta=meta)}) as agent:
-        lines = ctl(agent.socket, "files", "unused").stdout.splitlines()
-        data = json.loads(ctl(agent.socket, "files", "unused", "--json").stdout)
-    assert lines[3] == "Kept old/a.iso: old is not writable. Run: chmod g+w old"
-    commands = [file.pop("command") for file in (*data["kept"], *data["skipped"])]
-    assert commands == [None, "chmod g+w old", "chmod g+rx secret"]
-    assert data == {"unused": [to_builtins(FILE)], "kept": kept, "skipped": skipped, "changed": False}
-
-
 def test_a_suspicious_removal_needs_force(tmp_path: Path) -> None:
     doubt = "4 of 5 files would go: is this the right database?"
     with scripted(tmp_path, {PLAN: files([FILE], refused=doubt)}) as agent:
@@ -83,7 +67,8 @@ def test_a_removal_is_degraded_if_a_planned_file_stays(tmp_path: Path, filename:
 
 def test_missing_files_hint_at_an_unmounted_store(tmp_path: Path) -> None:
     reference = {"filename": "a.squashfs", "kind": "image", "uid": ONE, "name": "compute", "field": "content.filename"}
-    answer = ok([reference], meta={"referenced": 1, "missing": 1, "missing_everywhere": 0})
+    meta = {"referenced": 1, "missing": 1, "missing_everywhere": 0, "incomplete": 0, "missing_objects": []}
+    answer = ok([reference | {"found": None}], meta=meta)
     with scripted(tmp_path, {"GET /head/files/missing": answer}) as agent:
         done = ctl(agent.socket, "files", "missing")
     assert done.returncode == ExitStatus.DEGRADED
@@ -143,7 +128,7 @@ def test_a_terminal_gets_one_line_for_an_unwritable_tree_and_a_pipe_its_rows(tmp
 
 
 @pytest.mark.parametrize("name", ["el7", "caf\udce9"])
-@pytest.mark.parametrize("count", [1, 2], ids=["0.11.0", "with undo"])
+@pytest.mark.parametrize("count", [1, 2], ids=["without undo", "with undo"])
 def test_the_commands_for_a_tree_stay_on_one_line(tmp_path: Path, name: str, count: int) -> None:
     grant, undo = tree_access_commands([f"/srv/store/{name}"], 0)
     reason = advice.Message("Run it: {}", grant)

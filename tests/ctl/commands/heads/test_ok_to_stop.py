@@ -8,9 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.display.errors import ExitStatus
-from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, ctl
-from tests.support.ctl.scripted_agent import ok, refused, scripted
+from tests.support.ctl.scripted_agent import NO_ROUTE, ok, refused, scripted
 from tests.support.ctl.virtual_time import virtual_time
 
 __all__ = ["virtual_time"]
@@ -41,7 +40,7 @@ def test_wait_must_be_seconds(tmp_path: Path, seconds: str) -> None:
 def test_agent_without_the_route_is_not_waited_for(tmp_path: Path) -> None:
     with scripted(tmp_path, {"GET /head/self/ok-to-stop": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "heads", "ok-to-stop", "--wait", "600")
-    assert (done.returncode, "older than 0.3.0" in done.stderr) == (ExitStatus.FAILED, True)
+    assert (done.returncode, "may have another version" in done.stderr) == (ExitStatus.FAILED, True)
 
 
 @pytest.mark.parametrize("obstacle", ["last-boot-set", "last-service", "quorum", "last-head", "of-a-later-release"])

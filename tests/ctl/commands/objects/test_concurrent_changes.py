@@ -9,9 +9,18 @@ import pytest
 from agent.copies.wire import CopyState, JobStatus, Outcome
 from agent.ctl.display.errors import ExitStatus
 from agent.images.wire import ImageUsage, ImageUser, PruneResult, Rollback
-from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, ctl, head, heads_answer
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, in_turn, ok, refused, scripted
+from tests.support.ctl.scripted_agent import (
+    NO_ROUTE,
+    Answers,
+    Envelope,
+    Request,
+    Script,
+    in_turn,
+    ok,
+    refused,
+    scripted,
+)
 
 UID = "a" * 32
 IMAGE = ok({UID: {"name": "a"}}, etag='"7"')
@@ -47,11 +56,11 @@ def test_rm_keeps_an_image_that_is_booted_by_the_time_of_the_consent(tmp_path: P
 @pytest.mark.parametrize(
     ("answer", "text"),
     [
-        (NO_ROUTE, "compute boots it"),
+        (NO_ROUTE, "may have another version"),
         (refused(503, "the platform is away"), "compute boots it"),
         (refused(500, "the agent has a bug"), "the agent has a bug"),
     ],
-    ids=["earlier agent", "no platform", "bug"],
+    ids=["other version", "no platform", "bug"],
 )
 def test_rm_keeps_a_booted_image_although_its_use_is_not_listed(tmp_path: Path, answer: Envelope, text: str) -> None:
     bootconfigs = ok({"b" * 32: {"name": "compute", "image": UID}})

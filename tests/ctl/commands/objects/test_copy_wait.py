@@ -13,7 +13,6 @@ from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
 from agent.ctl.commands.objects.rollout.copies import count_copies, wait_for_copies
 from agent.ctl.commands.objects.views import copy_count
 from agent.ctl.display.errors import CliError
-from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 from tests.support.ctl.virtual_time import virtual_time
@@ -116,8 +115,8 @@ def test_the_advice_of_the_other_head_names_that_head(tmp_path, answer):
         wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), stall_timeout=0.05)
 
 
-def test_wait_ends_with_the_copies_if_the_agent_knows_no_boot_sets(tmp_path):
-    with scripted(tmp_path, cluster("present") | {"GET /bootconfigs/sets": NO_ROUTE}) as agent:
+def test_wait_ends_with_the_copies_if_there_are_no_boot_sets(tmp_path):
+    with scripted(tmp_path, cluster("present") | {"GET /bootconfigs/sets": ok([])}) as agent:
         done = ctl(agent.socket, "images", "set", "a", "--wait")
     assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "Its files are on 2 of 2 heads.")
 

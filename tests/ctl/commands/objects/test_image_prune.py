@@ -121,10 +121,9 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
 
 def test_the_own_images_are_listed_although_their_use_is_not_known(tmp_path: Path) -> None:
     images = ok({"a" * 32: {"name": "compute", "content": {"filename": "a.img", "size": 2048}}})
-    for refusal, status in ((refused(404, "no path", "no-such-path"), 0), (refused(503, "away", "unavailable"), 3)):
-        answers = {"GET /images": images, "GET /images/usage": refusal, "GET /images/holders": refusal}
-        (directory := tmp_path / str(status)).mkdir()
-        with scripted(directory, answers) as agent:
-            done = ctl(agent.socket, "images")
-        assert (done.returncode, rows(done.stdout)["compute"]) == (status, ["2.0 KiB", "-", "unknown", "unknown"])
-        assert "Warning: cannot determine which images are used" in done.stdout
+    refusal = refused(503, "away", "unavailable")
+    answers = {"GET /images": images, "GET /images/usage": refusal, "GET /images/holders": refusal}
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "images")
+    assert (done.returncode, rows(done.stdout)["compute"]) == (3, ["2.0 KiB", "-", "unknown", "unknown"])
+    assert "Warning: cannot determine which images are used" in done.stdout

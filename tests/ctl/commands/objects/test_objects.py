@@ -350,30 +350,6 @@ def test_an_agent_without_uploads_gets_no_record(tmp_path):
     assert len(old.requests) == 1
 
 
-@pytest.mark.parametrize("has_room", [True, False])
-def test_an_agent_that_takes_one_file_a_request_gets_one_write_too(tmp_path, has_room):
-    real, aside = "a" * 32, "b" * 32
-    files = {"kernel": {"filename": "k"}, "initramfs": {"filename": "i"}}
-    answers = {
-        f"GET /head/files/stat?filename={quote(os.path.realpath('n'), safe='')}": ok(None),
-        "GET /bootconfig/a": ok({real: {"name": "a"}}),
-        "GET /head/peerurl": ok({"store": "sqlite", "version": "0.3.0"}),
-        "GET /bootconfigs": ok({}),
-        "POST /bootconfigs": ok(aside),
-        f"PUT /bootconfig/{aside}/kernel": ok({aside: files}),
-        f"PUT /bootconfig/{aside}/initramfs": ok({aside: files}) if has_room else refused(413, "it is full"),
-        f"PATCH /bootconfig/{real}": ok({real: {"name": "a", **files}}),
-        f"DELETE /bootconfig/{aside}": ok(aside),
-    }
-    Path("n").write_text("1")  # The scripted agent reads each body as JSON.
-    with scripted(tmp_path, answers) as old:
-        done = ctl(old.socket, "bootconfigs", "set", "a", "--kernel", "n", "--initramfs", "n", "--cmdline", "c")
-    writes = [one.body for one in old.requests if one.route == f"PATCH /bootconfig/{real}"]
-    assert (done.returncode, writes) == ((0, [{"cmdline": "c", **files}]) if has_room else (1, [])), done.stderr
-    assert f"DELETE /bootconfig/{aside}" in old.routes
-    assert not any(route.endswith("/upload") for route in old.routes)
-
-
 async def test_after_a_kill_the_old_content_is_in_force_and_nothing_stays(tmp_path):
     config, store = configure(tmp_path / "head"), tmp_path / "head/store"
     with ready(config) as killed, socket.socket(socket.AF_UNIX) as sock:

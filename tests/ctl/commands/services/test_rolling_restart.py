@@ -23,7 +23,6 @@ from agent.heads.wire import StopCheck, StopObstacle
 from agent.services.state.facts import Health, ServiceFacts
 from agent.services.state.row import to_service
 from agent.services.wire import CheckAttempt
-from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2
 from tests.support.ctl.running import (
     FAILED_UNIT,
     ONE,
@@ -74,7 +73,6 @@ class Cluster:
         self.affected: list[str] = []
         self.results: dict[str, str] = {}
         self.check_errors: dict[str, list[str]] = defaultdict(list)
-        self.findings: list[dict[str, str]] = []
         self.stop_check = stop_check(StopObstacle.QUORUM)
         self.has_quorum = True
         self.overrides: Answers = {}
@@ -95,7 +93,6 @@ class Cluster:
         status, heads = heads_answer(self.heads, witnesses=self.witnesses)
         return {
             "GET /heads": (status, heads if self.has_quorum else heads | {"stale": 9}),
-            "GET /head/doctor": ok({"findings": self.findings}),
             "GET /head/service/dns": self._show,
             "GET /head/service/part": ok(service_details(service("part", **FAILED_UNIT))),
             "GET /head/services": ok([details()["service"]]),
@@ -106,29 +103,18 @@ class Cluster:
             **self.overrides,
         }
 
-    def _is_old(self, uid: str) -> bool:
-        return bool(self.heads[uid]["version"] == "0.2.0")
-
     def _show(self, request: Request) -> Envelope:
         uid = request.head or ONE
-        status, envelope = (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
-        if self._is_old(uid) and envelope["success"]:
-            return ok(details_of_0_2(envelope["data"]))
-        return status, envelope
+        return (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
 
     def _restart(self, request: Request) -> Envelope:
         self.steps.append(("restart", uid := request.head or ONE))
         self.after |= self.later.get(uid, {})
         result = self.results.get(uid, "done")
-        if self._is_old(uid):
-            step = {"action": "restart", "result": result, "detail": None, "took": 0.1}
-            return ok([{"name": "dns", "status": "up", "actions": [step]}])
         return ok([acted(service("dns"), "restart", result, affected=tuple(self.affected))])
 
     def _check(self, request: Request) -> Envelope:
         self.steps.append(("check", uid := request.head or ONE))
-        if self._is_old(uid):
-            return NO_ROUTE
         return ok(CheckAttempt(has_check=True, error=self.check_errors[uid].pop() if self.check_errors[uid] else None))
 
 
@@ -179,18 +165,15 @@ def test_a_head_whose_service_is_broken_comes_first(cluster: Cluster) -> None:
     assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
 
 
-@pytest.mark.parametrize("fault", ["down", "silent", "not known", "old with checks", "old with a pattern"])
+@pytest.mark.parametrize("fault", ["down", "silent", "not known"])
 def test_nothing_changes_if_a_head_cannot_take_part(cluster: Cluster, fault: str) -> None:
     if fault == "down":
         cluster.heads[THREE]["state"] = "down"
     elif fault == "silent":
         cluster.before[THREE] = refused(503, "no answer", "unreachable")
-    elif fault == "not known":
-        cluster.before[THREE] = ok(details(active_state="dozing"))
     else:
-        cluster.heads[THREE]["version"] = "0.2.0"
-        cluster.findings += [{"check": "health checks", "level": "ok"}] * (fault == "old with checks")
-    done = cluster.run(name="d*" if "pattern" in fault else "dns")
+        cluster.before[THREE] = ok(details(active_state="dozing"))
+    done = cluster.run()
     assert (done.returncode != ExitStatus.OK, cluster.steps) == (True, [])
     assert f"heads maintenance {THREE}" in done.stderr
 
@@ -198,7 +181,6 @@ def test_nothing_changes_if_a_head_cannot_take_part(cluster: Cluster, fault: str
 def test_a_witness_and_a_head_without_the_service_are_no_fault(cluster: Cluster) -> None:
     cluster.witnesses["4" * 32] = head("4" * 32, "witness")
     cluster.before[ONE] = refused(404, "there is no service dns", "not-found")
-    cluster.heads[TWO]["version"] = "0.2.0"
     done = cluster.run("--json")
     assert (done.returncode, results(done)) == (ExitStatus.OK, ["skipped", "ready", "ready", "skipped"])
 
@@ -259,35 +241,6 @@ def test_only_the_process_of_the_restart_counts(fields: dict[str, Any], state: s
 def test_the_agent_knows_more_than_the_unit_shows(fields: dict[str, Any], state: str, verdict: str) -> None:
     """It follows the unit's triggers, and counts its restarts."""
     assert judge(service_details(details(**fields)["service"] | {"state": state})) == verdict
-
-
-@pytest.mark.parametrize(
-    ("fields", "triggers", "verdict"),
-    [
-        ({}, [], "ready"),
-        (STOPPED_UNIT | {"type": "oneshot"}, [], "ready"),
-        ({"active_state": "activating"}, [], "wait"),
-        ({"active_state": "activating", "sub_state": "auto-restart"}, [], "failed"),
-        (STOPPED_UNIT, [], "failed"),
-        (STOPPED_UNIT, ["dns.socket"], "ready"),
-        (STOPPED_UNIT | {"type": ""}, [], "failed"),
-        (STARTED_AGAIN, [], "failed"),
-    ],
-)
-def test_with_an_agent_of_0_2_systemds_states_decide(fields: dict[str, Any], triggers: list[str], verdict: str) -> None:
-    assert judge(details_of_0_2(details(**fields)) | {"triggers": triggers}) == verdict
-
-
-@pytest.mark.parametrize("fault", ["failed", "skipped", "dies"])
-def test_the_first_failure_on_an_agent_of_0_2_ends_it(cluster: Cluster, fault: str) -> None:
-    for one in cluster.heads.values():
-        one["version"] = "0.2.0"
-    if fault == "dies":
-        cluster.after[TWO] = ok(details(**FAILED_UNIT))
-    else:
-        cluster.results[TWO] = fault
-    done = cluster.run("--json", "--wait", "0")
-    assert (results(done), cluster.restarted) == (["ready", "failed", "untouched"], [ONE, TWO])
 
 
 def test_a_program_that_ends_after_its_restart_has_its_last_lines_shown(cluster: Cluster) -> None:
@@ -373,7 +326,6 @@ def test_a_head_whose_service_is_unhealthy_comes_first(cluster: Cluster) -> None
         (stop_check(StopObstacle.LAST_BOOT_SET), True, True),
         (stop_check(StopObstacle.LAST_SERVICE), True, True),
         (refused(503, "the database is away"), True, False),
-        (NO_ROUTE, True, True),
         (stop_check(StopObstacle.NO_QUORUM), False, True),
         (refused(503, "the database is away"), False, True),
     ],
@@ -382,7 +334,6 @@ def test_a_head_whose_service_is_unhealthy_comes_first(cluster: Cluster) -> None
         "last boot set",
         "last service",
         "no answer",
-        "agent of 0.2",
         "repair",
         "repair without an answer",
     ],

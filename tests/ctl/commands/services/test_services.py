@@ -11,13 +11,12 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from agent import __version__
+from agent.base.api.wire import NOT_STARTED
 from agent.config.mode import DEV_MARKER, SystemdAccess
 from agent.ctl.display.errors import ExitStatus
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.row import to_service
 from agent.systemd.units import Unit
-from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2, service_of_0_2
 from tests.support.ctl.running import (
     FAILED_UNIT,
     STOPPED_UNIT,
@@ -29,7 +28,7 @@ from tests.support.ctl.running import (
     service,
     service_details,
 )
-from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
+from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, scripted
 from tests.support.ctl.terminal import on_screen
 
 JOURNAL = "GET /head/services/journal?services=dns.service&lines=10&follow=0"
@@ -50,17 +49,6 @@ def test_a_service_that_should_run_and_is_down_is_degraded(
         done = ctl(agent.socket, "services")
     assert done.returncode == status
     assert done.stdout.splitlines()[1].split() == ["x", "down", *cells, "-", "The", "x"]
-
-
-@pytest.mark.parametrize(("should_run", "status"), [(True, ExitStatus.DEGRADED), (False, ExitStatus.OK)])
-def test_an_agent_of_0_2_only_says_whether_a_service_should_run(
-    tmp_path: Path, *, should_run: bool, status: int
-) -> None:
-    row = service_of_0_2(service("x", **FAILED_UNIT)) | {"should_run": should_run}
-    with scripted(tmp_path, {"GET /head/services": ok([row])}) as agent:
-        done = ctl(agent.socket, "services")
-    assert done.returncode == status
-    assert done.stdout.splitlines()[1].split() == ["x", "down", "enabled", "failed", "-", "The", "x"]
 
 
 def test_a_failed_action_is_a_table_and_a_failure(tmp_path: Path) -> None:
@@ -94,31 +82,6 @@ def test_a_service_that_fails_after_its_start_is_degraded(tmp_path: Path, fields
         assert ctl(agent.socket, "services", "start", "dns", "--settle", "0").returncode == status
 
 
-@pytest.mark.parametrize(
-    ("state", "status"),
-    [("failed", ExitStatus.DEGRADED), ("activating", ExitStatus.DEGRADED), ("inactive", ExitStatus.OK)],
-)
-def test_with_an_agent_of_0_2_systemds_state_tells_a_failed_start(tmp_path: Path, state: str, status: int) -> None:
-    step = {"action": "start", "result": "done", "detail": None, "took": 1.25}
-    answers: Answers = {
-        "POST /head/services": ok([{"name": "dns", "status": "down", "actions": [step]}]),
-        "GET /head/services": ok([service_of_0_2(service("dns", active_state=state, main_pid=0))]),
-    }
-    with scripted(tmp_path, answers) as agent:
-        assert ctl(agent.socket, "services", "start", "dns").returncode == status
-
-
-@pytest.mark.parametrize(("version", "is_explained"), [("0.2.0", True), (None, True), (__version__, False)])
-def test_an_agent_of_0_2_takes_no_patterns(tmp_path: Path, version: str | None, *, is_explained: bool) -> None:
-    answers: Answers = {
-        "POST /head/services": refused(422, "there is no service d*", "invalid"),
-        "GET /head/peerurl": restarting(version=version),
-    }
-    with scripted(tmp_path, answers) as agent:
-        done = ctl(agent.socket, "services", "stop", "d*")
-    assert (done.returncode, "takes no patterns" in done.stderr) == (ExitStatus.USAGE, is_explained)
-
-
 def test_results_are_shown_although_the_agent_fails_afterwards(tmp_path: Path) -> None:
     answers: Answers = {
         "POST /head/services": ok([acted(service("dns", **STOPPED_UNIT), "start")]),
@@ -129,45 +92,35 @@ def test_results_are_shown_although_the_agent_fails_afterwards(tmp_path: Path) -
     assert (done.returncode, "done" in done.stdout) == (ExitStatus.OK, True)
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
-def test_the_status_shows_the_decision_about_restarts(tmp_path: Path, *, is_old: bool) -> None:
+def test_the_status_shows_the_decision_about_restarts(tmp_path: Path) -> None:
     row = service("dns", **FAILED_UNIT, restarts=2)
     details = service_details(row, exit="signal KILL", decision="it conflicts with x", conflicts=["x.service"])
     answers = {"GET /head/service/dns": ok(details), JOURNAL: refused(503, "journald does not answer")}
-    if is_old:
-        answers = {"GET /head/service/dns": ok(details_of_0_2(details)), JOURNAL: NO_ROUTE}
     with scripted(tmp_path, answers) as agent:
         status = ctl(agent.socket, "--head", TWO, "services", "status", "dns")
         fields = ctl(agent.socket, "services", "show", "dns")
     assert status.returncode == ExitStatus.DEGRADED
     assert "  conflicts     its start would stop x.service" in status.stdout.splitlines()
     assert "  agent         does not restart it: it conflicts with x" in status.stdout.splitlines()
-    advice = f"Run on head {TWO}: journalctl -n 10 -u dns.service" if is_old else "journald does not answer"
-    assert advice in status.stdout
+    assert "journald does not answer" in status.stdout
     assert {"name=dns", "restarts=2", "attempted=yes", "conflicts=x.service"} <= {*fields.stdout.splitlines()}
 
 
-@pytest.mark.parametrize(("active_state", "state", "status"), [("active", "ready", 0), ("activating", "starting", 3)])
-def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, active_state, state, status) -> None:
-    details = details_of_0_2(service_details(service("dns", active_state=active_state)))
-    with scripted(tmp_path, {"GET /head/service/dns": ok(details)}) as agent:
-        done = ctl(agent.socket, "services", "status", "dns")
-    assert (done.returncode, f"  state         {state}: " in done.stdout) == (status, True)
-
-
 @pytest.mark.parametrize(
-    ("output", "text"), [("", "you may not read it"), ("", "namei -l /var/log/journal"), ("a line", "older than 0.3.0")]
+    ("output", "text"),
+    [("", "you may not read it"), ("", "namei -l /var/log/journal"), ("a line", "it has not started")],
 )
 @pytest.mark.scripts
-def test_with_an_agent_of_0_2_the_user_must_read_the_journal(
+def test_without_the_agent_the_user_must_read_the_journal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output: str, text: str
 ) -> None:
     journalctl = tmp_path / "journalctl"
     journalctl.write_text(f"#!/bin/sh\nprintf '{output}'\n")
     journalctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    details = details_of_0_2(service_details(service("dns")))
-    with scripted(tmp_path, {"GET /head/service/dns": ok(details), JOURNAL: NO_ROUTE}) as agent:
+    details = service_details(service("dns"))
+    not_started = 503, {"success": False, "reason": "it has not started", "data": NOT_STARTED}
+    with scripted(tmp_path, {"GET /head/service/dns": ok(details), JOURNAL: not_started}) as agent:
         assert text in ctl(agent.socket, "services", "status", "dns").stdout
 
 
@@ -185,10 +138,8 @@ def test_with_dev_the_problems_remain_and_their_commands_are_for_user_units(tmp_
     ]
 
 
-@pytest.mark.parametrize("has_steps", [True, False])
-def test_the_command_for_another_head_runs_there(tmp_path: Path, *, has_steps: bool) -> None:
-    fields = to_builtins(to_service(ServiceFacts(FAILED)))
-    row = {name: value for name, value in fields.items() if has_steps or not name.endswith("_steps")}
+def test_the_command_for_another_head_runs_there(tmp_path: Path) -> None:
+    row = to_builtins(to_service(ServiceFacts(FAILED)))
     with scripted(tmp_path, {"GET /head/services": ok([row])}) as agent:
         lines = on_screen(agent.socket, "--head", TWO, "services")
     assert f"  cw-headctl --head {TWO} services start dns" in lines

@@ -40,7 +40,7 @@ IGNORED = replace(FAILED, id="3f9a21", ignored=True)
 
 
 def head(name: str, state: str = "up") -> HeadLine:
-    return HeadLine((name + "0" * 32)[:32], name, state, 2, 2, "0.2.0")
+    return HeadLine((name + "0" * 32)[:32], name, state, 2, 2, "0.2.0", name)
 
 
 def report(*findings: Finding, **more: Any) -> Report:
@@ -147,13 +147,13 @@ def test_a_head_has_the_name_that_its_agent_reports() -> None:
 
 def test_a_terminal_shows_the_age_of_the_scan():
     given = report(store=StoreLine(34.2, 2**30, 0, 0, ScanLine(9, 8, 0, 300.0)))
-    lines = Terminal(80, NOW).render(status_for_terminal(Status(given, NOW)))
-    assert "file store   34 % used, 1.0 GiB free; scan 5 min ago: 9 files, 8 unused (0 B)" in lines
+    lines = Terminal(100, NOW).render(status_for_terminal(Status(given, NOW)))
+    assert "file store   34 % used, 1.0 GiB free; scan 5 minutes ago: 9 files, 8 unused (0 B)" in lines
 
 
 def test_a_terminal_sorts_the_heads_of_one_state_by_name_and_a_pipe_by_uid():
     listed = [("a", "head10", "up"), ("b", "Head2", "up"), ("c", "head1", "up"), ("d", "head3", "down")]
-    heads = tuple(HeadLine(letter * 32, name, state, 2, 2, "0.2.0") for letter, name, state in listed)
+    heads = tuple(HeadLine(letter * 32, name, state, 2, 2, "0.2.0", name) for letter, name, state in listed)
     given = report(heads=heads)
     (screen,) = (block for block in status_for_terminal(Status(given, NOW)) if isinstance(block, Table))
     (pipe,) = (block for block in status_for_pipe(Status(given, NOW)) if isinstance(block, Table))

@@ -10,7 +10,7 @@ import sys
 import structlog
 
 from agent.peers.event_loop import EventLoop
-from tests.ctl.snapshots.recorder import cluster, older_agents, single_head
+from tests.ctl.snapshots.recorder import cluster, single_head
 from tests.ctl.snapshots.recorder.site import SITE
 from tests.ctl.snapshots.session import PROGRAMS
 
@@ -18,7 +18,6 @@ _SCENARIOS = {
     "single": single_head.record_all,
     "three": cluster.record_three_heads,
     "two": cluster.record_two_heads,
-    "older": older_agents.record_all,
 }
 _INSIDE = "--in-namespaces"
 _PREPARE = f'mount -t tmpfs -o size=4G,mode=755 site {SITE} && hostname head && ip link set lo up && exec "$@"'

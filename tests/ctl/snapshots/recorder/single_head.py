@@ -205,7 +205,7 @@ async def _make_mistakes(record: Recorder) -> None:
         "services restart httpd --rolling",
         "services restart httpd --wait 5",
         "files rm --overrule",
-        "files rm --all --dry-run",
+        "files rm --all-heads --dry-run",
         "images show nosuch",
         "images add new nosuch",
         "images add new empty.img",

@@ -80,11 +80,11 @@ async def test_a_head_that_has_never_answered_is_named(heads) -> None:
     assert "were not read: it does not answer" in (await one.ctl("files", "rm", "--dry-run")).stdout
 
 
-async def test_a_head_of_an_earlier_release_is_named_and_not_asked(heads) -> None:
+async def test_a_head_without_an_agent_is_named_and_not_asked(heads) -> None:
     one, two = heads
-    await one.know(two, version="0.4.0")
+    await one.know(two, version=None)
     answer = await one.answer("GET", "/head/files/unused")
-    assert answer["meta"]["unasked"] == [{"uid": two.uid, "reason": "its agent is older than 0.5.0"}]
+    assert answer["meta"]["unasked"] == [{"uid": two.uid, "reason": "it has no agent"}]
     assert len(answer["data"]) == 2
 
 

@@ -10,8 +10,8 @@ from agent.copies.wire import LIST_HOLDERS
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects.images import views
-from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
-from agent.ctl.commands.objects.lookup import is_unavailable, list_objects
+from agent.ctl.commands.objects.images.views import ImageCopies, ImageList, ListedImage, UnusedImages
+from agent.ctl.commands.objects.lookup import list_objects
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, degraded_if
@@ -39,21 +39,19 @@ def _list_all(agent: AgentEndpoint) -> Result[ImageList]:
     """List the images. If their usage is not known, the agent's own records are still an answer."""
     records = list_objects(agent, IMAGE).objects
     usage_failure = None
-    is_degraded = False
     try:
         images = _join_with_usage(agent, records)
     except CliError as err:
-        if not is_unavailable(err):
+        if err.http_status != 503:
             raise
         images = [_without_usage(record) for record in records]
         usage_failure = err.message
-        is_degraded = err.http_status == 503
     copies = _request_copies(agent) if images else ImageCopies()
     return Result(
-        ImageList(images, copies, usage_failure, is_degraded),
+        ImageList(images, copies, usage_failure),
         views.image_list,
         json=[_to_json(image, copies) for image in images],
-        exit_status=degraded_if(is_degraded),
+        exit_status=degraded_if(usage_failure),
     )
 
 
@@ -80,7 +78,7 @@ def _request_copies(agent: AgentEndpoint) -> ImageCopies:
     try:
         reply = request(agent, LIST_HOLDERS, doing="ask which heads have the images")
     except CliError as err:
-        if not is_unavailable(err):
+        if err.http_status != 503:
             raise
         return ImageCopies()
     return ImageCopies({file.filename: file for file in reply.data}, len(reply.meta["heads"]))

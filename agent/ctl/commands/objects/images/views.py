@@ -1,24 +1,74 @@
-"""The output of `images ls`, `prune` and `restore`."""
+"""The output of `images ls`, `prune` and `restore`, and the values that it renders."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import Struct
 
 from agent.base.text.advice import Message, Text, ctl, operands
 from agent.base.text.formatting import format_bytes, format_duration, join_some
+from agent.copies.wire import FileHolders
 from agent.ctl.commands.objects.formats import format_size, recorded_time
-from agent.ctl.commands.objects.images.results import ImageCopies, ImageList, ListedImage, UnusedImages
+from agent.ctl.commands.objects.records import RecordedFile
 from agent.ctl.commands.shared.early_deletion import EARLY_DELETION
 from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
 from agent.ctl.display.blocks import Block, Prose, Table, age
 from agent.ctl.display.formats import format_count
-from agent.images.wire import ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
+from agent.images.wire import Fields, ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
+
+
+class ListedImage(Struct, frozen=True):
+    """An image of the agent or of the platform."""
+
+    name: str
+    content: RecordedFile | None
+    """The file in the agent's record."""
+    usage: ImageUsage | None
+    """None if it is not known."""
+    raw: Fields
+    """The undecoded record and usage, for --json."""
+
+    @property
+    def filename(self) -> str:
+        """The name of its file in the store. Empty if it has none."""
+        if self.usage and self.usage.filename:
+            return self.usage.filename
+        if self.content:
+            return self.content.filename
+        return ""
+
+
+class ImageCopies(Struct, frozen=True):
+    """The holders by filename, and the number of heads that store files. Empty if they are not known."""
+
+    holders: Mapping[str, FileHolders] = {}
+    head_count: int = 0
+
+
+class ImageList(Struct, frozen=True):
+    """All images."""
+
+    images: Sequence[ListedImage]
+    copies: ImageCopies
+    usage_failure: Message | None
+    """Why the usage is not known. The platform's images may then be missing from the list."""
+
+
+class UnusedImages(Struct, frozen=True):
+    """The unused images, and the bytes that this head's disk gets back without all of them."""
+
+    images: Sequence[ImageUsage]
+    freed_bytes: int
+    prunable_bytes: int
+    """The part of them that prunes can free."""
+    has_quorum: bool
 
 
 def image_list(listed: ImageList) -> Iterator[Block]:
     """Render all images, with their users and their copies."""
-    if not listed.images and not listed.is_degraded:
+    if not listed.images and listed.usage_failure is None:
         yield "There is no image."
         return
     rows = [_make_row(image, listed.copies) for image in listed.images]

@@ -51,10 +51,10 @@ def upload_object(
     headers = {"Content-Type": f"multipart/mixed; boundary={boundary}"}
     if if_match:
         headers["If-Match"] = if_match
-    return send_body(agent, endpoint, headers, iter_pieces(), doing)
+    return _send_body(agent, endpoint, headers, iter_pieces(), doing)
 
 
-def send_body(
+def _send_body(
     agent: AgentEndpoint,
     endpoint: Endpoint[Data, bytes, Meta],
     headers: Mapping[str, str],

@@ -1,0 +1,80 @@
+"""The body of a load. A record's `body` has no type, so it stays JSON until the plan validates that record."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import Raw, Struct
+
+from agent.base.errors import ContentTooLarge, FieldError, InvalidValue
+from agent.base.text.formatting import format_bytes
+from agent.database.wire import LoadRequest, SavedRecord, SavedRecords
+from agent.records.change_checks import MAX_OBJECTS_SIZE, OBJECT_OVERHEAD
+from agent.web.request.json_bodies import count_punctuation, decode_body, explain_invalid_fields
+
+MAX_OBJECT_BYTES = 2**20
+"""etcd accepts 1.5 MiB in one request."""
+OBJECT_TOO_LARGE = f"is larger than {format_bytes(MAX_OBJECT_BYTES)}"
+
+
+class _Named(Struct):
+    name: str | None = None
+
+
+_NAME_DECODER = msgspec.json.Decoder(_Named)
+
+
+class SentRecord(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
+    """A `SavedRecord` whose body is not parsed yet."""
+
+    kind: str
+    uid: str
+    body: Raw
+
+    def read_name(self) -> str | None:
+        """Return the name in the body, if it is a text."""
+        try:
+            return _NAME_DECODER.decode(self.body).name
+        except msgspec.ValidationError:
+            return None
+
+    def parse(self) -> SavedRecord:
+        """Return the record with its body. Raises InvalidValue."""
+        with explain_invalid_fields("body"):
+            return SavedRecord(self.kind, self.uid, msgspec.json.decode(self.body, type=dict))
+
+
+class SentRecords(SavedRecords, frozen=True, kw_only=True):
+    """`SavedRecords` whose bodies are not parsed yet."""
+
+    records: list[SentRecord]  # type: ignore[assignment]
+
+
+class SentLoad(LoadRequest, frozen=True):
+    """A `LoadRequest` whose bodies are not parsed yet."""
+
+    saved: SentRecords
+
+
+def decode_load(raw: bytes) -> SentLoad:
+    """Decode the body of a load. Raises BadRequest, ContentTooLarge, InvalidValue."""
+    return decode_body(raw, SentLoad, _check_bodies)
+
+
+def _check_bodies(load: SentLoad) -> None:
+    """Refuse bodies that are not objects, or that are certainly too large to store."""
+    total = 0
+    for index, record in enumerate(load.saved.records):
+        body = bytes(record.body)
+        if not body.startswith(b"{"):
+            with explain_invalid_fields(f"saved.records[{index}].body"):
+                msgspec.json.decode(body, type=dict)
+        least_size = count_punctuation(body)
+        if least_size > MAX_OBJECT_BYTES:
+            fault = FieldError(f"records[{index}].body", OBJECT_TOO_LARGE)
+            raise InvalidValue(f"cannot load the records: {fault}. Nothing was changed", fields=[fault])
+        total += least_size + OBJECT_OVERHEAD
+        if total > MAX_OBJECTS_SIZE:
+            raise ContentTooLarge(
+                f"cannot load the records: together they are larger than {format_bytes(MAX_OBJECTS_SIZE)}. "
+                "Nothing was changed"
+            )
