@@ -64,7 +64,7 @@ def check_ca_pem(text: str) -> str:
     except x509.ExtensionNotFound as err:
         raise ValueError("holds a certificate without basic constraints, so it is not a CA's") from err
     except ValueError as err:
-        raise ValueError("must be one or more certificates in PEM") from err
+        raise ValueError("must be one or more certificates in PEM, and well-formed") from err
     except CERTIFICATE_ERRORS as err:
         raise ValueError("holds a certificate that cannot be used") from err
     for certificate, constraint in zip(found, constraints, strict=True):

@@ -81,7 +81,7 @@ class SiteCertificate:
             except OSError as err:  # SSLError is one.
                 self._load_error = f"cannot load {certificate}{f' with {key}' if key else ''}: {err.strerror or err}"
             except CERTIFICATE_ERRORS:
-                self._load_error = f"{certificate} has no PEM certificate"
+                self._load_error = f"{certificate} has no well-formed PEM certificate (the file must be UTF-8)"
         return self._load_error
 
 

@@ -72,7 +72,7 @@ def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
     try:
         header = jwt.get_unverified_header(token)
         payload: dict[str, Any] = jwt.decode(
-            token, public.key, algorithms=[public.algorithm], options={**_NO_VERIFICATION, "verify_signature": True}
+            token, jwt.Key.load(public.key, public.algorithm), options={**_NO_VERIFICATION, "verify_signature": True}
         )
     except _JWT_ERRORS as err:
         raise Unauthorized(
@@ -116,7 +116,7 @@ class JwtMaker:
             "exp": issued + int(lifespan.total_seconds()),
             "jti": secrets.token_hex(8),
         }
-        token = jwt.encode(payload, signing.key, algorithm=signing.algorithm)
+        token = jwt.encode(payload, jwt.Key.load(signing.key, signing.algorithm))
         return IssuedToken(token, read_claims(payload, members.cluster))
 
 

@@ -42,10 +42,10 @@ build/rhel-9: tests/setup/fetch-rhel-9 | build/sqlite-3.34 .venv/release
 	$(say) 'Fetching the Python and the GLib of RHEL 9'
 	@tests/setup/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
 
-build/python-3.14: bindings = bindings
+build/python-3.14: pygobject = conda
 build/python-%: tests/setup/fetch-python packaging/locks/dev.lock | release-packages
 	$(say) 'Fetching Python $*'
-	@tests/setup/fetch-python $@ $* $(bindings) $(or_leave_out)
+	@tests/setup/fetch-python $@ $* $(pygobject) $(or_leave_out)
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'

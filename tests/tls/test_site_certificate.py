@@ -147,3 +147,17 @@ async def test_a_site_certificate_that_goes_during_a_handshake_is_not_used(site:
     site.configure()
     site.now = remove_key  # The date is checked after the files, and before the handshake loads them.
     assert await site.shown(client()) == [f"{ME}.heads.internal"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_site_certificate_must_be_utf_8(site: Site, encoding: str) -> None:
+    write(site.directory, "site.example.org", datetime.now(UTC))
+    for path in (site.directory / "site.pem", site.directory / "site.key"):
+        path.write_text(path.read_text(), encoding, newline="\r\n")
+    site.configure()
+    shown = await site.shown(client())
+    if encoding == "utf-16":
+        problem = "has no well-formed PEM certificate (the file must be UTF-8)"
+        assert site.certificate.problem == f"{site.directory}/site.pem {problem}"
+    else:
+        assert shown == ["site.example.org"]

@@ -9,6 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from cryptography.utils import CryptographyDeprecationWarning
 
 from agent.base.errors import Conflict, Unauthorized, Unavailable
 from agent.config import AuthConfig
@@ -77,7 +78,9 @@ def test_error_for_each_unusable_key(tmp_path: Path) -> None:
         ["openssl", "ecparam", "-name", "secp256k1", "-genkey", "-noout", "-out", str(tmp_path / "curve")], check=True
     )
     assert "a curve that SSH does not know" in why(tmp_path / "curve")
-    assert "DSA or other" in why(pair("dsa").write(tmp_path / "dsa", pem=True))
+    subprocess.run(["openssl", "dsaparam", "-genkey", "-noout", "-out", str(tmp_path / "dsa"), "1024"], check=True)
+    with pytest.warns(CryptographyDeprecationWarning, match="DSA"):
+        assert "DSA or other" in why(tmp_path / "dsa")
 
 
 async def test_key_must_be_that_of_the_record(tmp_path: Path) -> None:

@@ -241,7 +241,7 @@ def test_a_token_in_use_is_refused_after_a_change() -> None:
         "",
         "ssh-ed25519",
         "ssh-ed25519 AAAA",
-        pair("dsa").public,
+        "ssh-dss AAAAB3NzaC1kc3MAAACBAP root@old",
         "sk-ssh-ed25519@openssh.com AAAA",
         pair("rsa1024").public,
     ],

@@ -23,24 +23,31 @@ ANSWERS: Answers = {
     "GET /head/files/trash": ok([{"filename": name} for name in ("a b.iso", "boot.img", HOSTILE)]),
     "GET /database/backups": ok([{"name": "20261124T000000.000000Z.db"}]),
 }
-SHELLS = {
-    "bash": r"""source "$0"; COMP_LINE=$1 COMP_POINT=${#1}; _python_argcomplete cw-headctl
-        printf '%s\n' "${COMPREPLY[@]}" """,
-    "zsh": r"""_describe() { [[ $1 != -V ]] || shift; print -rl -- "${(@)${(@P)2}%%:*}" }
-        compdef() {}; source "$0"
-        BUFFER=$1 CURSOR=${#1} words=("${(@s: :)1}"); CURRENT=$#words PREFIX=$words[-1]; _python_argcomplete""",
-}
-"""Programs that load the script $0, and print the completions of the line $1."""
+BASH = r"""source "$0"; COMP_LINE=$1 COMP_POINT=${#1}; _python_argcomplete cw-headctl
+    printf '%s\n' "${COMPREPLY[@]}" """
+"""Loads the script $0, and prints the completions of the line $1."""
+ZSH = r"""zmodload zsh/zpty; zpty shell zsh -f -i
+    zpty -w shell "autoload compinit; compinit -u -D; source $0; PS1=rea''dy"
+    zpty -r shell seen '*ready*'
+    zpty -w shell "$1"$'\t'"> arguments; exit"
+    zpty -r shell > /dev/null
+    cat arguments"""
+"""Types the line $1, Tab and Enter at an interactive zsh. That shell quotes a word only when it inserts it."""
 
 
-def complete(socket: Path, line: str, shell: str = "bash") -> set[str]:
-    """Return the words that a shell offers after `cw-headctl LINE`."""
+def run_shell(shell: str, program: str, socket: Path, line: str) -> list[str]:
+    """Return the lines that the program prints. Outside of a completion, `cw-headctl` prints its last argument."""
     script = socket.with_name("completion")
-    script.write_text(f"cw-headctl() {{ {sys.executable} -m agent.ctl; }}\n{argcomplete.shellcode(['cw-headctl'])}")
-    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-    argv = [shell, "-c", SHELLS[shell], str(script), f"cw-headctl --socket {socket} {line}"]
-    output = subprocess.check_output(argv, cwd=socket.parent, env=environment, text=True, timeout=30)
-    return {word.strip() for word in output.splitlines() if word}
+    command = f'if [[ $_ARGCOMPLETE ]]; then {sys.executable} -m agent.ctl; else printf "%s\\n" "${{@: -1}}"; fi'
+    script.write_text(f"cw-headctl() {{ {command}; }}\n{argcomplete.shellcode(['cw-headctl'])}")
+    environment = {**os.environ, "PYTHONPATH": str(ROOT), "TERM": "dumb"}
+    argv = [shell, "-c", program, str(script), f"cw-headctl --socket {socket} {line}"]
+    return subprocess.check_output(argv, cwd=socket.parent, env=environment, text=True, timeout=30).splitlines()
+
+
+def complete(socket: Path, line: str) -> set[str]:
+    """Return the words that bash offers after `cw-headctl LINE`."""
+    return {word.strip() for word in run_shell("bash", BASH, socket, line) if word}
 
 
 @pytest.fixture
@@ -90,7 +97,13 @@ def test_without_an_agent_only_values_are_missing(tmp_path: Path) -> None:
     assert complete(tmp_path / "none", "token ") == {"make", "ls", "revoke"}
 
 
-@pytest.mark.parametrize("shell", SHELLS)
-def test_shells_quote_names_and_never_run_them(agent: Script, shell: str) -> None:
-    assert complete(agent.socket, "files restore ", shell) == {r"a\ b.iso", "boot.img", r"\$\(touch\ pwned\).iso"}
+def test_bash_quotes_names_and_never_runs_them(agent: Script) -> None:
+    assert complete(agent.socket, "files restore ") == {r"a\ b.iso", "boot.img", r"\$\(touch\ pwned\).iso"}
+    assert not agent.socket.with_name("pwned").exists()
+
+
+@pytest.mark.programs("zsh")
+@pytest.mark.parametrize(("typed", "name"), [("a", "a b.iso"), ("b", "boot.img"), (r"\$", HOSTILE)])
+def test_zsh_quotes_names_and_never_runs_them(agent: Script, typed: str, name: str) -> None:
+    assert run_shell("zsh", ZSH, agent.socket, f"files restore {typed}") == [name]
     assert not agent.socket.with_name("pwned").exists()

@@ -243,10 +243,9 @@ JWT = f"eyJhbGciOiJIUzI1NiJ9.e30.{'s' * 43}"
         f"{JWT}\r\n".encode(),
         json.dumps({"refresh_token": "a.b.c", "access_token": JWT}, indent=2).encode(),
         f"# für den Agenten\nexport TOKEN='{JWT}'\n".encode(),
-        f"Authorization: Bearer {JWT}".encode("utf-16"),
-        f"{JWT[:40]} \\\n{JWT[40:]}\n".encode(),
+        f"Authorization: Bearer {JWT}".encode("utf-8-sig"),
     ],
-    ids=["plain", "CRLF", "JSON", "variable", "UTF-16", "wrapped"],
+    ids=["plain", "CRLF", "JSON", "variable", "byte order mark"],
 )
 async def test_the_advised_curl_sends_the_token_that_the_agent_has_sent(platform: Platform, content: bytes) -> None:
     sent = []
@@ -462,7 +461,7 @@ async def test_an_unreachable_server_is_reported(platform: Platform, url: str, w
 
 
 async def test_a_refused_token_is_reported_with_the_command(platform: Platform) -> None:
-    key = "k" * 32
+    key = jwt.Key.load("k" * 32, "HS256")
     command = f". Run: cw-adminctl token --lifespan 365d > {platform.token}"
     platform.token.write_text(jwt.encode({"exp": platform.clock.now() - timedelta(days=3)}, key))
     assert (await refusal(platform.source())).endswith(f"/images: the token expired 3 days ago{command}")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import jwt
-from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     BestAvailableEncryption,
     Encoding,
@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 
-Key = ed25519.Ed25519PrivateKey | rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | dsa.DSAPrivateKey
+Key = ed25519.Ed25519PrivateKey | rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
 
 
 @dataclass(frozen=True)
@@ -46,8 +46,6 @@ def pair(kind: str, which: int = 0) -> Pair:
             key: Key = ed25519.Ed25519PrivateKey.generate()
         case "rsa1024" | "rsa2048":
             key = rsa.generate_private_key(65537, int(kind[3:]))
-        case "dsa":
-            key = dsa.generate_private_key(1024)
         case _:
             curves: dict[str, ec.EllipticCurve] = {
                 "p256": ec.SECP256R1(),
@@ -55,15 +53,13 @@ def pair(kind: str, which: int = 0) -> Pair:
                 "p521": ec.SECP521R1(),
             }
             key = ec.generate_private_key(curves[kind])
-    if isinstance(key, dsa.DSAPrivateKey):
-        return Pair(key, "ssh-dss AAAAB3NzaC1kc3MAAACBAP root@old")
     line = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
     return Pair(key, f"{line} root@head")
 
 
 def signed(payload: dict[str, Any], key: Any, algorithm: str, headers: dict[str, Any] | None = None) -> str:
     """Return a signed JWT."""
-    return jwt.encode(payload, key, algorithm=algorithm, headers=headers)
+    return jwt.encode(payload, jwt.Key.load(key, algorithm), headers=headers)
 
 
 def segment(value: object) -> str:

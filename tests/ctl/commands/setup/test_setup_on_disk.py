@@ -36,6 +36,9 @@ from argparse import Namespace
 from pathlib import Path
 # The chroot has no modules for a late import.
 import agent.tokens.ssh_keys, argcomplete.shell_integration, encodings.idna, encodings.utf_8_sig, urllib.request
+# Nor does it have the file from which argcomplete makes its script.
+completion = argcomplete.shellcode(["cw-headctl"])
+argcomplete.shell_integration.shellcode = lambda programs: completion
 from agent.config import load
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
