@@ -80,7 +80,8 @@ def try_make_run(*variables: str, wrap: Callable[..., Sequence[str]] = lambda *a
             promised = (0, 3) if "status 3 if" in meaning else (3,) if "status 3" in meaning else (0,)
             assert status in promised, f"{command}: {shell.screen}"
             if "json.tool" in command:
-                assert json.loads(shell.screen)["success"] is True, f"{command}: {shell.screen}"
+                uncoloured = re.sub(r"\x1b\[[\d;]*m", "", shell.screen)  # json.tool has colours since Python 3.14.
+                assert json.loads(uncoloured)["success"] is True, f"{command}: {shell.screen}"
             outputs.append(shell.screen)
     assert STOPPED in make.screen, make.screen
     assert "Traceback" not in make.screen, make.screen
