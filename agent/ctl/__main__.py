@@ -8,6 +8,7 @@ import signal
 import sys
 
 from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
+from agent.ctl.cli.signal_wakeup import wake_after_signals
 from agent.ctl.commands.shared.options import DEFAULT_SOCKET
 from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 from agent.ctl.display.json_output import print_failure
@@ -67,6 +68,7 @@ def _run() -> int:
     sanitize_uncaught_exceptions()
     try:
         try:
+            wake_after_signals()
             return main(sys.argv[1:])
         finally:
             sys.stdout.flush()
