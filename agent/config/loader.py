@@ -24,7 +24,7 @@ from agent.config.parser import (
     read_text,
 )
 from agent.config.saved_uid import UID_FILE, saved_uid
-from agent.config.sections import SECTIONS, keys
+from agent.config.sections import SECTIONS, FilesConfig, keys
 from agent.config.whole import Config
 
 
@@ -91,6 +91,8 @@ def load(
         root, root_doubt = find_base_root(base, head.base_ini_storage_key, origin)
     if root:
         files, origins["files.root"] = replace(files, root=root), f"{origin}: {head.base_ini_storage_key}"
+    if doubt and files.root == FilesConfig().root and not os.path.islink(files.root):
+        stores = [files.root]  # The platform is installed, and nothing shows that its store has moved.
     config = replace(
         config,
         head=head,

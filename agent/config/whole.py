@@ -51,7 +51,7 @@ class Config:
     store_from_platform: bool = False
     """True if there is a base.ini, unless it is certain that `files.root` is not the file store of the platform."""
     is_platform_store: bool = False
-    """True if base.ini shows that `files.root` is that store or a part of it, and not a directory above it."""
+    """True if `files.root` is that store or a part of it. If base.ini is unclear, only the default path is."""
     store_doubt: str = ""
     """If base.ini does not determine which directory that store is: its path, with the reason."""
     root_doubt: str = ""

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from enum import Enum, auto
 
-from agent.base.disks.disks import Disks
 from agent.config import LiveConfig
 from agent.files.references.roots.host_files import HostReferences
 
@@ -20,16 +18,13 @@ class StoreOwner(Enum):
     """The site, which serves it as a TFTP root, or below one."""
 
 
-async def find_store_owner(disks: Disks, live: LiveConfig, of_host: HostReferences) -> StoreOwner:
-    """Return the owner. Raises Unavailable if the store hangs."""
+def find_store_owner(live: LiveConfig, of_host: HostReferences) -> StoreOwner:
+    """Return the owner. Without evidence, a store is the site's."""
     config = live.config
     root = config.files.root
     # The walk does not come to the store if the agent may not list a directory above it.
     if of_host.store_as_place or any(map(root.is_relative_to, of_host.places)):
         return StoreOwner.SITE_AS_TFTP_ROOT
-    if config.is_platform_store or config.files.records_complete:
+    if config.is_platform_store or config.files.records_complete or root == live.mode.own_store:
         return StoreOwner.AGENT
-    if root != live.mode.own_store:
-        return StoreOwner.SITE
-    is_link = await disks.store.attempt(f"use the file store {root}", lambda: os.path.islink(root))
-    return StoreOwner.SITE if is_link else StoreOwner.AGENT
+    return StoreOwner.SITE

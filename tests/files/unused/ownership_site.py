@@ -15,7 +15,7 @@ REMOVE = "/head/files/remove"
 
 
 def give_store_to_site(head):
-    """The store becomes a directory that the site has chosen."""
+    """The store becomes that of an installed head."""
     head.live.mode = replace(head.live.mode, own_store=Mode().own_store)
 
 

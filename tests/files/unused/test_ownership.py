@@ -9,9 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.config import load
+from agent.config import FilesConfig, LiveConfig, load
 from agent.copies.local.checker import READINGS_FILE
+from agent.files.references.roots.host_files import HostReferences
 from agent.files.references.roots.released_names import list_releases
+from agent.files.references.store_owner import StoreOwner, find_store_owner
 from tests.files.unused.ownership_site import (
     REMOVE,
     UNUSED,
@@ -39,13 +41,8 @@ async def head(tmp_path):
         yield head
 
 
-def as_default(head):
+def as_trial(head):
     head.live.mode = replace(head.live.mode, own_store=head.store)
-
-
-def as_link_at_default(head):
-    as_default(head)
-    head.store.symlink_to(head.store.rename(head.directory / "large-disk"))
 
 
 def as_complete(head):
@@ -53,7 +50,7 @@ def as_complete(head):
 
 
 def as_tftp_root(head):
-    as_default(head)
+    as_trial(head)
     as_complete(head)
     head.set("files", scan_also=(str(head.store),))
 
@@ -64,7 +61,7 @@ def below_tftp_root(head):
 
 
 def linked_from_tftp_root(head):
-    as_default(head)
+    as_trial(head)
     (head.directory / "srv/tftp").mkdir(parents=True)
     (head.directory / "srv/tftp/images").symlink_to(head.store)
 
@@ -74,9 +71,8 @@ def linked_from_tftp_root(head):
     ("arrange", "is_own"),
     [
         (lambda _: None, False),
-        (as_default, True),
+        (as_trial, True),
         (as_tftp_root, False),
-        (as_link_at_default, False),
         (as_complete, True),
         (below_tftp_root, False),
         (linked_from_tftp_root, True),
@@ -110,12 +106,30 @@ async def test_a_store_below_a_tftp_root_that_cannot_be_listed_is_the_sites(tmp_
         ("storage.path = /srv/store", "root = /srv", False),
         ("storage.path = /srv/store", "root = /data", False),
         ("storage.path = /srv/store\nprose", "root = /data", False),
+        ("storage.path = /srv/store", f"root = {FilesConfig().root}", False),
+        ("", "", True),
+        ("use = config:other.ini", "", True),
+        ("use = config:other.ini", "root = /data", False),
     ],
 )
 def test_only_evidence_makes_a_store_the_platforms(tmp_path, platform, root, is_platform_store):
     base = put(tmp_path, "base.ini", f"[app:main]\n{platform}\n")
     text = f"[head]\nuid = {'a' * 32}\nbase_ini = {base}\n[files]\n{root}\n"
     assert load(tmp_path / "head-agent.ini", {}, text).is_platform_store is is_platform_store
+
+
+@pytest.mark.parametrize(
+    ("settings", "owner"),
+    [
+        ("", StoreOwner.SITE),
+        ("platform_url = https://elsewhere/api/v1", StoreOwner.SITE),
+        ("records_complete = yes", StoreOwner.AGENT),
+    ],
+)
+def test_the_default_store_of_a_head_without_the_platform_is_the_sites(tmp_path, settings, owner):
+    text = f"[head]\nuid = {'a' * 32}\nbase_ini = {tmp_path}/none\n[files]\n{settings}\n"
+    live = LiveConfig(load(tmp_path / "head-agent.ini", {}, text))
+    assert find_store_owner(live, HostReferences()) is owner
 
 
 @pytest.mark.quick_cases(1)
@@ -257,7 +271,7 @@ async def let_releases_expire(head):
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_the_files_whose_objects_a_restore_has_taken_are_the_sites(head, restarts):
-    as_default(head)
+    as_trial(head)
     backup = await head.data("POST", "/database/backups")
     uploaded = await upload(head, "gpu")
     head.write("el9.img")
@@ -301,7 +315,7 @@ async def test_such_a_file_is_the_agents_again_once_an_object_has_let_it_go(head
 
 
 async def test_an_upload_that_the_state_does_not_know_is_the_sites(head):
-    as_default(head)
+    as_trial(head)
     first = await upload(head, "gpu")
     await head.stop()
     snapshot = shutil.copytree(head.state, head.directory / "snapshot", symlinks=True)
@@ -392,7 +406,7 @@ async def test_without_objects_only_a_cleanup_in_a_store_of_the_site_needs_no_fo
         await head.answer("POST", REMOVE, {"filenames": ["dropped.iso"]}, status=409)
         await head.answer("POST", f"{REMOVE}?overrule=1", {"filenames": ["a.img"]}, status=409)
         mode = head.live.mode
-        as_default(head)
+        as_trial(head)
         await head.answer("DELETE", UNUSED, status=409)
         head.live.mode = mode
         assert (await head.ctl("files", "rm", "--yes")).returncode == 0
