@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -57,11 +57,15 @@ class _FieldHandlers:
     live: LiveConfig
     kind: Kind
     field: str
+    note_download: Callable[[Record], None]
 
     async def download(self, request: RequestContext) -> Result:
         """Send the file."""
         self.uploads.check_holds_files()
-        reference = self._get_reference(await self._get_record(request))
+        record = await self._get_record(request)
+        reference = self._get_reference(record)
+        if self.kind is Kind.IMAGE and request.http.method == "GET":
+            self.note_download(record)
         with request.transfers.admit(local=request.caller.local):
             async with self.copies.open(reference) as file:
                 return await send_file(request, file, await self._look_up_date(request, file))
@@ -315,6 +319,7 @@ def routes(
     dates: ModificationDates,
     files: FileService,
     live: LiveConfig,
+    note_download: Callable[[Record], None],
 ) -> list[Route]:
     """Return the routes of all fields with a file."""
     # A request for one field names no file that could be missing. A multipart request can also register files.
@@ -323,7 +328,9 @@ def routes(
     bound = []
     for schema, permission, fields in _KINDS:
         for field, what in fields.items():
-            handlers = _FieldHandlers(disks, objects, uploads, copies, dates, field_reporter, live, schema.kind, field)
+            handlers = _FieldHandlers(
+                disks, objects, uploads, copies, dates, field_reporter, live, schema.kind, field, note_download
+            )
             bound += _routes_of_field(handlers, schema, permission, what)
         multipart = _MultipartHandlers(objects, uploads, registrations, multipart_reporter, schema.kind, tuple(fields))
         bound += _routes_of_object(multipart, schema, permission)

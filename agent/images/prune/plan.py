@@ -11,6 +11,7 @@ from agent.images.wire import ImageUsage, ImageUser, KeptImage
 from agent.records.record import Kind
 
 CHANGED = "has changed since the plan was made"
+DOWNLOADED = "was downloaded in the last minutes"
 GONE = "does not exist any more"
 _ONLY_REGISTERED = "was registered in place, and no boot configuration is known to have used it"
 

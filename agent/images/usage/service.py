@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -57,6 +57,11 @@ class UsageService:
         self._files = files
         self._references = references
         self._clock = clock
+
+    @property
+    def downloaded(self) -> Set[str]:
+        """The uids of the images whose ages do not show their last download yet."""
+        return self._watch.downloaded
 
     async def report(self, *, refresh_peers: bool = False) -> ImageUsageReport:
         """Scan the store, and describe all images. With `refresh_peers`, the other heads scan theirs first."""

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
+from agent.images.prune.plan import DOWNLOADED
 from agent.images.prune.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.images.prune.pruner import Pruner
 from agent.images.usage.service import UsageService
@@ -21,6 +22,7 @@ from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
+from tests.support.web.http import client
 
 __all__ = ["records"]
 
@@ -64,6 +66,17 @@ async def prune(pruner: Pruner) -> PruneResult:
 
 def reasons(result: PruneResult) -> list[str]:
     return [image.reason for image in result.kept]
+
+
+async def download(site):
+    async with client(site.unix) as session, session.get("/image/a/content") as answer:
+        assert answer.status == 200
+
+
+async def test_an_image_stays_that_is_downloaded_after_the_plan(site: ImageSite) -> None:
+    result = await prune(make_pruner(site, after_plan=lambda: download(site)))
+    assert reasons(result) == [DOWNLOADED]
+    assert await site.image_names() == ["a"]
 
 
 async def test_nothing_is_pruned_while_another_head_has_the_lock(site: ImageSite, records: InterleavedStore) -> None:
