@@ -41,6 +41,13 @@ class FileStoreContract:
             put(name)
         assert await _unreferenced(files) == left
 
+    async def test_the_last_renewal_of_a_marker_is_known(self, files: FileStore) -> None:
+        assert await files.find_last_renewal() is None
+        before = await files.filesystem_time()
+        assert await files.find_last_renewal() is None
+        await files.renew_marker("a" * 32, "head1")
+        assert before <= await files.find_last_renewal() <= await files.filesystem_time()
+
     async def test_missing_files_have_no_status(self, files: FileStore, put: Put) -> None:
         put("a", b"12345")
         (facts,) = await files.stat_files(["nowhere", "a", "no/where"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from agent.base.disks.usage import DiskUsage
 from agent.doctor.finding import Level
 from agent.files.findings import DAY, check_disk, check_platform_token, check_scan, check_trash
-from agent.files.trash.expiry import ClockReading
+from agent.files.trash.expiry import ClockReading, Downtime
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 CLOCK = ClockReading(0, DAY, is_synchronized=True)
@@ -68,10 +69,11 @@ def test_failed_scans_with_one_code_are_about_different_things() -> None:
     assert first == later != other
 
 
-def test_only_in_the_agents_first_hours_may_the_trash_be_some_days_overdue():
-    def find_cause(days_overdue, hours_up):
-        return check_trash(1, 1, (7 + days_overdue) * 86400, 7 * 86400, CLOCK, (), hours_up * 3600).cause
+def test_only_a_downtime_excuses_a_trash_that_is_some_days_overdue():
+    def find_cause(days_overdue, days_off):
+        downtime = Downtime(-(1 + days_off) * 86400 * 10**9, -86400 * 10**9)
+        return check_trash(1, 1, (7 + days_overdue) * 86400, 7 * 86400, replace(CLOCK, downtimes=[downtime])).cause
 
-    assert not find_cause(days_overdue=3, hours_up=1)
-    assert find_cause(days_overdue=3, hours_up=2) == "trash-overdue"
-    assert find_cause(days_overdue=31, hours_up=0) == "trash-overdue"
+    assert not find_cause(days_overdue=3, days_off=3)
+    assert find_cause(days_overdue=3, days_off=1) == "trash-overdue"
+    assert find_cause(days_overdue=31, days_off=0) == "trash-overdue"

@@ -6,6 +6,8 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
+from typing import NamedTuple
 
 from agent.base.disks.usage import DiskUsage
 from agent.config import FilesConfig
@@ -14,6 +16,13 @@ from agent.files.file_entries import TrashedFile
 
 MIN_TRASH_AGE = 3600.0
 """Seconds for which every removed file can be restored, also on a full disk."""
+
+
+class Downtime(NamedTuple):
+    """A time in which the agent did not run, in nanoseconds since 1970."""
+
+    start: int
+    end: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +34,12 @@ class ClockReading:
     steady_for: float
     """The seconds that the agent has seen pass without a jump."""
     is_synchronized: bool
+    downtimes: Sequence[Downtime] = ()
+
+    @property
+    def steady_since(self) -> int:
+        """The time of the last jump, or of the agent's start."""
+        return self.now - int(self.steady_for * 1e9)
 
     @property
     def max_age(self) -> float:
@@ -32,6 +47,16 @@ class ClockReading:
         if self.steady_for < STEADY_TIME:
             return 0.0
         return math.inf if self.is_synchronized else self.steady_for
+
+    def postponement(self, ttl: float) -> float:
+        """Return by how many seconds the downtimes postpone an expiry after `ttl` seconds."""
+        due = self.now - int(ttl * 1e9)
+        skipped = 0
+        for downtime in sorted(self.downtimes, key=attrgetter("end"), reverse=True):
+            end = min(downtime.end, self.steady_since)
+            if end > due - skipped:
+                skipped += max(end - downtime.start, 0)
+        return skipped / 1e9
 
     def advance(self, seconds: float) -> ClockReading:
         """Return the reading after more seconds without a jump."""
@@ -45,13 +70,15 @@ def trash_age(file: TrashedFile, clock: ClockReading) -> float:
 
 
 def select_expired(trash: Sequence[TrashedFile], clock: ClockReading, ttl: float) -> list[TrashedFile]:
-    """Return the files that have been in the trash for `ttl` seconds."""
-    return [file for file in trash if trash_age(file, clock) >= max(ttl, MIN_TRASH_AGE)]
+    """Return the files that have been in the trash for `ttl` seconds in which the agent ran."""
+    ttl = max(ttl, MIN_TRASH_AGE)
+    latest = clock.now - int((ttl + clock.postponement(ttl)) * 1e9)
+    return [file for file in trash if file.deleted_at <= latest and trash_age(file, clock) >= ttl]
 
 
 def select_for_early_removal(trash: Sequence[TrashedFile], clock: ClockReading) -> list[TrashedFile]:
     """Return the files that may be deleted early on a full disk, the oldest first."""
-    return sorted(select_expired(trash, clock, MIN_TRASH_AGE), key=lambda file: file.deleted_at)
+    return sorted((file for file in trash if trash_age(file, clock) >= MIN_TRASH_AGE), key=attrgetter("deleted_at"))
 
 
 def is_in_the_way(usage: DiskUsage, trash_size: int, settings: FilesConfig) -> bool:

@@ -1,19 +1,21 @@
 """Keeps the removal times in the trash true when the clock jumps.
 
-A jump that the agent sees is added to the times. One while it is stopped looks like downtime, which must count. But
-that jump is the correction of a clock that was not synchronized, so a time from such a clock is doubtful: only the
-steady time counts for it. A synchronized clock then replaces it by a time that is certainly not too early.
+A jump that the agent sees is added to the times. One while it is stopped is a part of its `Downtimes`. A time from a
+clock that was not synchronized is doubtful: only the steady time counts for it. A synchronized clock then replaces it
+by a time that is certainly not too early.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
 
 from agent.base.clock import Clock
 from agent.files.clock_jumps import MAX_CLOCK_DRIFT, STEADY_TIME, ClockJumpDetector
 from agent.files.file_entries import RemovalSlot, TrashedFile
 from agent.files.file_store import FileStore
+from agent.files.trash.downtimes import Downtimes
 from agent.files.trash.expiry import ClockReading
 
 _SECOND = 10**9
@@ -23,8 +25,11 @@ _MINUTE = 60 * _SECOND
 class RemovalTimes:
     """Reads the file system's clock for the trash, and corrects the stored times. Methods raise Unavailable."""
 
-    def __init__(self, store: FileStore, clock: Clock, is_synchronized: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(
+        self, store: FileStore, clock: Clock, is_synchronized: Callable[[], Awaitable[bool]], downtimes: Downtimes
+    ) -> None:
         self._store = store
+        self.downtimes = downtimes
         self._clock = clock
         self._is_synchronized = is_synchronized
         self._jumps = ClockJumpDetector()
@@ -37,7 +42,8 @@ class RemovalTimes:
     @property
     def presumed_clock(self) -> ClockReading:
         """The last reading of the clock, plus the time since. It explains a wait, and must not allow a deletion."""
-        return self._reading.advance(self._clock.monotonic() - self._read_at)
+        reading = replace(self._reading, downtimes=self.downtimes.periods)
+        return reading.advance(self._clock.monotonic() - self._read_at)
 
     async def read_clock(self) -> ClockReading:
         """Read the clock. A reading says nothing about files that are removed after it."""
@@ -53,32 +59,36 @@ class RemovalTimes:
         return RemovalSlot(is_time_doubtful=not clock.is_synchronized)
 
     async def correct(self, trash: Sequence[TrashedFile], clock: ClockReading) -> None:
-        """Replace the times that are doubtful, or in the future. Read the clock after the trash."""
+        """Replace the times that are doubtful, or in the future. Read the clock after the trash, which is not empty."""
         if not clock.is_synchronized:  # It may be behind. With its time, a file would expire when it is corrected.
             return
-        steady_since = clock.now - int(clock.steady_for * _SECOND)
         doubtful = (file for file in trash if file.is_time_doubtful and file.deleted_at <= clock.now)
-        await self._set_times((file, max(file.deleted_at, steady_since)) for file in doubtful)
-        if clock.steady_for >= STEADY_TIME and (future := [file for file in trash if file.deleted_at > clock.now]):
+        await self._set_times((file, max(file.deleted_at, clock.steady_since)) for file in doubtful)
+        if clock.steady_for < STEADY_TIME:
+            return
+        await self.downtimes.correct(trash[0].deleted_at, clock)
+        if future := [file for file in trash if file.deleted_at > clock.now]:
             await self._store.reset_trash_age(future)
 
     async def _read(self, *, is_synchronized: bool | None) -> ClockReading:
         async with self._lock:
+            await self.downtimes.note_start()
             now = await self._store.filesystem_time()
             self._read_at = self._clock.monotonic()
             steady_for = self._jumps.steady_for(now / _SECOND, self._read_at)
             if is_synchronized is None:
                 is_synchronized = self._reading.is_synchronized
             self._reading = ClockReading(now, steady_for, is_synchronized)
-            if jump := self._jumps.jumped_ahead - self._handled_jumps:
-                await self._add_jump(round(jump * _SECOND), now)
+            if jump := round((self._jumps.jumped_ahead - self._handled_jumps) * _SECOND):
+                # A later time is not from the clock that was behind, as after a boot with an empty battery.
+                latest = now - jump + int(MAX_CLOCK_DRIFT * _SECOND)
+                await self._add_jump(jump, latest, now)
+                await self.downtimes.add_jump(jump, latest)
                 self._handled_jumps = self._jumps.jumped_ahead
-            return self._reading
+            return replace(self._reading, downtimes=self.downtimes.periods)
 
-    async def _add_jump(self, jump: int, now: int) -> None:
-        """Move the times from before a forward jump by its length. Both arguments are nanoseconds."""
-        # A later time is not from the clock that was behind, as after a boot with an empty battery.
-        latest = now - jump + int(MAX_CLOCK_DRIFT * _SECOND)
+    async def _add_jump(self, jump: int, latest: int, now: int) -> None:
+        """Move the times up to `latest` by the length of a forward jump. All arguments are nanoseconds."""
         trash = await self._store.list_trash()
         files = [file for file in trash if file.deleted_at <= latest and not file.is_time_doubtful]
         if not files:

@@ -13,6 +13,7 @@ from agent.files.findings import DAY, _examine_disk
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import SECOND, MemoryFiles
+from tests.support.fakes.memory_state import MemoryState
 
 HOUR = 3600.0
 WEEK = 7 * DAY
@@ -47,10 +48,11 @@ class Head:
         self.references = SetReferences({"image", "initramfs", "kernel"})
         for name in self.references.filenames:
             self.store.put(name)
+        self.state = MemoryState()
         self.restart()
 
     def restart(self) -> None:
-        self.agent = FilesSetup(self.store, self.references, self.clock, synchronized=False)
+        self.agent = FilesSetup(self.store, self.references, self.clock, downtime_state=self.state, synchronized=False)
 
     async def remove(self, name: str) -> None:
         self.store.put(name)
@@ -59,11 +61,11 @@ class Head:
     async def run(self, seconds: float) -> None:
         """Let time pass between two runs of the expiry."""
         with suppress(Unavailable):
-            await self.agent.service.trash.maintain()
+            await self.agent.service.maintain_trash()
         self.store.move(seconds)
         self.clock.move(seconds)
         with suppress(Unavailable):
-            await self.agent.service.trash.maintain()
+            await self.agent.service.maintain_trash()
 
     def jump(self, seconds: float) -> None:
         self.store.move(seconds)

@@ -127,13 +127,6 @@ async def test_a_time_server_that_finds_the_clock_right_takes_no_age_from_a_file
     await check_expires_in(head, WEEK - 2 * DAY)
 
 
-async def test_the_time_while_a_head_is_off_counts() -> None:
-    head = await start(is_synchronized=True)
-    head.store.move(6 * DAY)
-    restart_synchronized(head)
-    await check_expires_in(head, DAY)
-
-
 @pytest.mark.parametrize("is_synchronized", [False, True])
 async def test_a_full_disk_frees_itself_an_hour_after_a_jump(*, is_synchronized: bool) -> None:
     head = await start(is_synchronized=is_synchronized)

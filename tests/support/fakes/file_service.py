@@ -17,6 +17,8 @@ from agent.files.references.roots.host_files import HostFiles
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.references.service import References
 from agent.files.references.texts.other_heads import OtherHeads
+from agent.files.trash.downtimes import Downtimes
+from agent.files.trash.removal_times import RemovalTimes
 from agent.files.unused.file_service import FileService
 from agent.files.unused.leftovers import LeftoverCleaner
 from agent.files.unused.ownership import KnownFile
@@ -102,6 +104,7 @@ class FilesSetup:
     records: MemoryStore = field(default_factory=MemoryStore)
     """Where the lock is, if the heads share a store."""
     text_state: MemoryState = field(default_factory=MemoryState)
+    downtime_state: MemoryState = field(default_factory=MemoryState)
     uid: str = SELF
     gone: set[str] = field(default_factory=set)
     synchronized: bool = True
@@ -132,7 +135,7 @@ class FilesSetup:
             self.live,
             self.loops,
             self.clock,
-            self._is_synchronized,
+            RemovalTimes(self.store, self.clock, self._is_synchronized, Downtimes(self.store, self.downtime_state)),
             no_spares,
             failures=FileFailures(self.store, MemoryState()),
             list_known=self._list_known,
