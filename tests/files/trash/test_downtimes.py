@@ -26,7 +26,6 @@ async def stop_for(head, seconds):
     head.jump(seconds)
     head.restart()
     head.agent.synchronized = True
-    assert (await head.examine("trash")).level is Level.OK
     await head.run(0)
 
 
@@ -48,6 +47,13 @@ async def test_a_downtime_postpones_the_expiry_and_changes_no_slot_or_time(downt
         assert (await head.examine("trash")).level is Level.OK
     assert await head.store.list_trash() == before
     await check_expires_in(head, WEEK - DAY * (1 + len(downtimes)))
+
+
+async def test_the_trash_is_not_overdue_before_its_first_run_after_a_downtime():
+    head = await start()
+    head.jump(MONTH)
+    head.restart()
+    assert (await head.examine("trash")).level is Level.OK
 
 
 async def test_a_downtime_before_the_removal_postpones_nothing_and_is_forgotten():
