@@ -55,7 +55,7 @@ class BootProblem(Struct, frozen=True):
     is_outside: bool = False
     """The file is behind a link that leads out of the store."""
     is_corrupt: bool = False
-    """The file is a damaged upload, which no set may offer."""
+    """The file is an upload whose damage is certain, which no set may offer."""
 
 
 class Plan(Struct, frozen=True):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import hashlib
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -12,7 +11,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.base.checksums import Checksum
 from agent.base.errors import Conflict, NotFound, Unavailable
 from agent.base.jobs.monitor import JobMonitor
 from agent.base.state_file import JsonStateFile
@@ -22,71 +20,26 @@ from agent.config.values import RATE
 from agent.copies import jobs
 from agent.copies.background import replicator
 from agent.copies.background.replicator import Replicator, RetryState
-from agent.copies.background.scrubber import Scrubber
 from agent.copies.fetch import partial_files
 from agent.copies.fetch.kept_files import KeptFiles
 from agent.copies.fetch.pacer import Pacer
 from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.fetch.sources import rank_sources
 from agent.copies.jobs import CopyJob, CopyJobs
-from agent.copies.local.catalog import FileCatalog
-from agent.copies.local.checker import CopyChecker
-from agent.copies.local.known_files import KnownFiles
 from agent.copies.local.named_files import NamedFile, list_named_files
-from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
-from agent.copies.service import CopyService
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.files.upload_names import upload_name
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete, Put
+from agent.records.record_store import Delete
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.router import RouteAccess
 from tests.copies.fetch_round import fetch_missing
-from tests.support.fakes.clock import StillClock
-from tests.support.fakes.memory_store import MemoryStore
+from tests.copies.one_head import OneHead, checksum
 from tests.support.machine.disks import DISKS
 
 MIN_AGE = FilesConfig().min_age
-
-
-def checksum(content: bytes, algorithm: str = "sha256") -> Checksum:
-    return Checksum(algorithm, hashlib.new(algorithm, content).hexdigest())
-
-
-class OneHead:
-    """The records and the disk of a head. `start` makes what a new process has."""
-
-    def __init__(self, directory: Path) -> None:
-        self.root, self._state = directory / "store", directory
-        self.root.mkdir()
-        self.store, self.clock = MemoryStore(), StillClock()
-        self.start()
-
-    def start(self, *, is_witness: bool = False, **config: object) -> None:
-        live = LiveConfig(Config(files=FilesConfig(root=self.root), **config))
-        self.catalog, self.parts = FileCatalog(self.store, self.root), PartialFiles(DISKS, self.root, "a" * 32)
-        self.checker = CopyChecker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
-        state = JsonStateFile(DISKS, self._state / "replaced.json")
-        self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
-        self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, None, live)
-        self.known = KnownFiles(self.store, self.checker, lambda: SimpleNamespace(cluster="c" * 32))
-        self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, self.known, live, self.clock)
-        self.service = CopyService(
-            DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live
-        )
-
-    async def state(self, name: str) -> CopyState:
-        return (await self.own.inspect([name]))[name].state
-
-    async def damaged(self) -> set[str]:
-        return {name for name, copy in (await self.own.inspect()).items() if copy.state is CopyState.DAMAGED}
-
-    async def record(self, name: str, content: bytes | None) -> NamedFile:
-        reference = {"filename": name, "chksum": content and str(checksum(content))}
-        await self.store.commit(Put(Kind.IMAGE, "1" * 32, {"name": "compute", "content": reference}, "compute"))
-        return (await self.catalog.files())[name]
 
 
 @pytest.fixture

@@ -171,7 +171,7 @@ class Scrubber:
 
     def _select_unread(self, copies: Iterable[Copy]) -> list[Copy]:
         now = self._now()
-        return [copy for copy in copies if copy.file.checksums and needs_reading(copy, now)]
+        return [copy for copy in copies if needs_reading(copy, now)]
 
     def _is_due(self, copy: Copy) -> bool:
         age = abs(self._now() - _read_at(copy))  # A reading from the future is due too: the clock was wrong.

@@ -29,6 +29,7 @@ from agent.copies.local.copy_state import (
     FoundFile,
     ReadFailure,
     judge_copy,
+    judge_failure,
     judge_outside,
     needs_reading,
 )
@@ -120,7 +121,7 @@ class CopyChecker:
                 progress.done += size
                 return True
 
-            algorithms = file.algorithms
+            algorithms = copy.algorithms
             if mode == "all":
                 algorithms = algorithms | {DEFAULT_ALGORITHM}
             # The page cache would hide a bad sector. It is good enough only for the first read of a new version.
@@ -193,9 +194,9 @@ class CopyChecker:
         """Store a failed read. It replaces an earlier success, but a copy that was read as damaged stays damaged."""
         is_media_error = isinstance(error.__cause__, OSError) and error.__cause__.errno in _DAMAGE_ERRORS
         before = judge_copy(file, FoundFile(file.filename, stamp), await self._last_reading(file.filename))
-        was_damaged = before.state is CopyState.DAMAGED and before.reading is not None
-        failure = ReadFailure(error.reason, steps_of(error.message), is_media_error or was_damaged)
-        return await self._store_reading(file, CopyReading(stamp, None, at=self._now(), failure=failure), found)
+        failure = ReadFailure(error.reason, steps_of(error.message), is_media_error)
+        failure, at = judge_failure(before, failure, self._now())
+        return await self._store_reading(file, CopyReading(stamp, None, at=at, failure=failure), found)
 
     async def is_current(self, copy: Copy) -> bool:
         """Return whether an object still names the file, and nothing has read it since."""
@@ -259,13 +260,13 @@ class CopyChecker:
 
     def _must_read(self, copy: Copy, mode: ReadMode) -> bool:
         if mode == "changed":
-            return bool(copy.file.checksums) and needs_reading(copy, self._now())
+            return needs_reading(copy, self._now())
         if copy.stamp is None:
             return False
         if mode == "recorded":
             # Without a checksum, a read can still show that a read error is over.
             has_failed = copy.reading is not None and copy.reading.failure is not None
-            return bool(copy.file.checksums) or has_failed
+            return bool(copy.algorithms) or has_failed
         return mode == "all"
 
     async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:

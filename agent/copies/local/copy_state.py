@@ -55,6 +55,8 @@ class ReadFailure(Struct, frozen=True):
     reason: str
     steps: tuple[AdviceStep, ...] = ()
     is_damage: bool = False
+    is_confirmed: bool = False
+    """The damage is no passing fault: the retry has failed too, or the upload was already known to be corrupt."""
 
 
 class CopyReading(Struct, frozen=True):
@@ -65,7 +67,7 @@ class CopyReading(Struct, frozen=True):
     others: tuple[Checksum, ...] = ()
     """Its checksums by further algorithms."""
     at: Timestamp | None = None
-    """Seconds since the epoch."""
+    """Seconds since the epoch. A read error that awaits its retry keeps the time of its first occurrence."""
     failure: ReadFailure | None = None
     recorded: frozenset[Checksum] = frozenset()
     """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""
@@ -152,14 +154,28 @@ class Copy(Struct, frozen=True):
 
     @property
     def is_corrupt_upload(self) -> bool:
-        """Whether it is a damaged upload. A record's checksum may be a typo, so only the one in its name counts."""
+        """Whether it is an upload whose damage is certain.
+
+        A record's size or checksum may be a typo, so only the checksum in its name counts.
+        """
         digits = digits_in_name(self.filename)
         if self.state is not CopyState.DAMAGED or digits is None:
             return False
-        if self.reading is None or self.reading.failure:  # It is too short, or the disk cannot deliver it.
+        if self.stamp and self.stamp.size == 0:  # No upload is empty.
             return True
+        if self.reading is None:
+            return False
+        if self.reading.failure:
+            return self.reading.failure.is_confirmed
         checksum = self.reading.checksums.get(DEFAULT_ALGORITHM)
         return checksum is not None and not checksum.digits.startswith(digits)
+
+    @property
+    def algorithms(self) -> set[str]:
+        """The algorithms for a read. A damaged upload is also compared with its name, whatever the objects record."""
+        if self.state is CopyState.DAMAGED and is_upload_name(self.filename):
+            return self.file.algorithms | {DEFAULT_ALGORITHM}
+        return self.file.algorithms
 
     @property
     def checksum(self) -> Checksum | None:
@@ -229,13 +245,29 @@ def judge_outside(file: NamedFile, found: FoundFile | None) -> Copy:
 def needs_reading(copy: Copy, now: float) -> bool:
     """Return whether a read would tell something new. `now` is seconds since the epoch."""
     last = copy.reading
-    if copy.stamp is None:
+    if copy.stamp is None or not copy.algorithms:
         return False
     if last and last.failure:
         return last.stamp != copy.stamp or abs(now - last.time) >= RETRY_INTERVAL
     if last and last.stamp == copy.stamp:
-        return not copy.file.algorithms.issubset(last.checksums)
-    return bool(copy.file.algorithms)
+        return not copy.algorithms.issubset(last.checksums)
+    return True
+
+
+def judge_failure(before: Copy, failure: ReadFailure, now: float) -> tuple[ReadFailure, float]:
+    """Return the failure to store for a copy that was in the state `before`, and the time from which its retry counts.
+
+    A copy that was read as damaged stays damaged. Reads before the retry neither confirm an error nor postpone it.
+    """
+    last = before.reading
+    if last is None or before.state is not CopyState.DAMAGED:
+        return failure, now
+    is_confirmed = last.failure.is_confirmed if last.failure else before.is_corrupt_upload
+    if failure.is_damage and last.failure and last.failure.is_damage and not is_confirmed:
+        if now - last.time < RETRY_INTERVAL:
+            return failure, min(last.time, now)  # The clock may have gone back.
+        is_confirmed = True
+    return replace(failure, is_damage=True, is_confirmed=is_confirmed), now
 
 
 def _is_rebuilt(file: NamedFile, stamp: FileStamp, last: CopyReading | None) -> bool:
