@@ -42,11 +42,12 @@ class OneHead:
     def start(self, *, is_witness: bool = False, **config: object) -> None:
         live = LiveConfig(Config(files=FilesConfig(root=self.root), **config))
         self.catalog, self.parts = FileCatalog(self.store, self.root), PartialFiles(DISKS, self.root, "a" * 32)
-        self.checker = CopyChecker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
+        readings = self._state / "checksums.json"
+        self.checker = CopyChecker(DISKS, self.root, JsonStateFile(DISKS, readings), self.clock)
         state = JsonStateFile(DISKS, self._state / "replaced.json")
         self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
         self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, None, live)
-        self.known = KnownFiles(self.store, self.checker, lambda: SimpleNamespace(cluster="c" * 32))
+        self.known = KnownFiles(self.store, self.checker, lambda: SimpleNamespace(cluster="c" * 32), readings)
         self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, self.known, live, self.clock)
         self.service = CopyService(
             DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live

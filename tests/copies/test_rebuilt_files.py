@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.copies.local.checker import READINGS_FILE
+from agent.copies.local.stored_readings import READINGS_FILE
 from agent.ctl.display.errors import ExitStatus
 from tests.copies.three_heads import StoreHead, three_heads
 from tests.support.ctl.running import ctl

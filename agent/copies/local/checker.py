@@ -19,7 +19,7 @@ from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.clock import Clock
 from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import AgentError, NotFound, Unavailable
-from agent.base.state_file import PersistentState, read_or_empty
+from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, Worded, ctl
 from agent.base.threads import Threads
 from agent.copies.local.copy_state import (
@@ -35,6 +35,7 @@ from agent.copies.local.copy_state import (
 )
 from agent.copies.local.named_files import NamedFile
 from agent.copies.local.record_history import RecordHistory
+from agent.copies.local.stored_readings import StoredReadings
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
@@ -43,8 +44,6 @@ from agent.files.references.match.named_path import match_filename
 from agent.files.upload_names import is_upload_name
 
 log = structlog.get_logger()
-
-READINGS_FILE = "checksums.json"
 
 ReadMode = Literal["none", "changed", "recorded", "all"]
 """Which files a check reads: none; those that have changed since they were read; all with a recorded checksum; all."""
@@ -65,12 +64,9 @@ class CopyChecker:
         self._disks = disks
         self._root = root
         self._thread = Threads("copies")
-        self._state = state
         self._clock = clock
-        self._readings: dict[str, CopyReading] | None = None
-        self._is_saved = True
+        self._readings = StoredReadings(state, clock, self._run_callbacks)
         self._check_lock = asyncio.Lock()
-        self._save_lock = asyncio.Lock()
         self._announced: dict[str, tuple[CopyState, FoundFile | None]] = {}
         """What the callbacks were last told about each file that an object names."""
         self._seen = set[str]()
@@ -85,7 +81,7 @@ class CopyChecker:
 
     async def inspect(self, files: Collection[NamedFile]) -> dict[str, Copy]:
         """Return the copies by filename, from `stat` and the stored readings. No file is read."""
-        readings = await self._load()
+        readings = await self._readings.get()
 
         def inspect_all() -> dict[str, Copy]:
             with StoreRoot(self._root) as store:
@@ -177,16 +173,16 @@ class CopyChecker:
 
     async def has_written(self, stamp: FileStamp) -> bool:
         """Return whether this head has written the file with this stamp."""
-        readings = await self._load()
+        readings = await self._readings.get()
         return any(reading.is_written and reading.stamp.has_same_content(stamp) for reading in readings.values())
 
     async def follow_chmod(self, before: FileStamp, after: FileStamp) -> None:
         """Keep the readings of a file valid after the agent has changed its mode, and so its ctime."""
-        readings = await self._load()
+        readings = await self._readings.get()
         for name, reading in readings.items():
             if reading.stamp == before:
                 readings[name] = replace(reading, stamp=before._replace(ctime=after.ctime))
-                self._is_saved = False
+                self._readings.note_change()
 
     async def remember_failure(
         self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
@@ -208,7 +204,7 @@ class CopyChecker:
 
     async def list_files_with(self, checksum: Checksum) -> list[str]:
         """Return the files that had this checksum when they were last read."""
-        readings = await self._load()
+        readings = await self._readings.get()
         return [name for name, reading in readings.items() if checksum in (reading.checksum, *reading.others)]
 
     async def last_recorded(self, filename: str) -> frozenset[Checksum]:
@@ -218,21 +214,21 @@ class CopyChecker:
 
     async def list_readings(self) -> dict[str, CopyReading]:
         """Return the last reading of each file."""
-        return dict(await self._load())
+        return dict(await self._readings.get())
 
     async def follow_records(self, named: Mapping[str, Copy], history: RecordHistory) -> None:
         """Note which files the objects have, and how the others have lost theirs. Forget the others that are gone."""
-        readings = await self._load()
+        readings = await self._readings.get()
         for name, copy in named.items():
             if noted := _note_named(readings.get(name), copy, history.cluster):
                 readings[name] = noted
-                self._is_saved = False
+                self._readings.note_change()
         unnamed = {}
         for name in readings.keys() - named.keys():
             reading = readings[name]
             if (loss := history.find_loss(name, reading)) != reading.lost_by:
                 readings[name] = replace(reading, lost_by=loss)
-                self._is_saved = False
+                self._readings.note_change()
             may_return = is_upload_name(name) or reading.mismatches(reading.recorded)
             if not may_return or self._now() - reading.time > _RETENTION:
                 unnamed[name] = readings[name]
@@ -241,19 +237,17 @@ class CopyChecker:
             # An upload may have stored a new reading during the inspection.
             if copy.found is None and readings.get(name) is unnamed[name]:
                 del readings[name]
-                self._is_saved = False
+                self._readings.note_change()
         self._announced = {name: announced for name, announced in self._announced.items() if name in named}
         self._seen.intersection_update(named)
 
+    async def load_readings(self) -> OSError | None:
+        """Return the error if the stored readings cannot be read. Each call tries again."""
+        return await self._readings.load()
+
     async def save(self) -> None:
-        """Write the readings to the disk. If that is full, they stay in memory until the next call."""
-        async with self._save_lock:
-            if not self._is_saved:
-                self._is_saved = True  # Before the write, so that a reading which arrives during it resets the flag.
-                try:
-                    await self._state.write(dict(await self._load()))
-                except Unavailable:
-                    self._is_saved = False
+        """Write the readings to the disk. If that fails, they stay in memory until the next call."""
+        await self._readings.save()
 
     async def _inspect_one(self, file: NamedFile) -> Copy:
         return (await self.inspect([file]))[file.filename]
@@ -270,7 +264,7 @@ class CopyChecker:
         return mode == "all"
 
     async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
-        readings = await self._load()
+        readings = await self._readings.get()
         found = found or FoundFile(file.filename, new.stamp)
         old = readings.get(file.filename)
         before = judge_copy(file, found, old)
@@ -285,7 +279,7 @@ class CopyChecker:
         elif is_upload_name(file.filename) and not file.fields and not new.is_written:
             new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
         readings[file.filename] = new
-        self._is_saved = False
+        self._readings.note_change()
         copy = judge_copy(file, found, new)
         is_same_content = old is not None and old.checksum == new.checksum
         if new.contradicts(file) and not is_same_content:
@@ -298,8 +292,9 @@ class CopyChecker:
             )
         self._announce([copy])
         # The start and the end of damage must survive a crash. Any other lost reading only costs another read.
+        # The announcement has woken the scrubber, which saves the rest of a burst.
         if CopyState.DAMAGED in (before.state, copy.state) or new.failure:
-            await self.save()
+            await self._readings.save_urgently()
         return copy
 
     def _announce(self, copies: Collection[Copy]) -> None:
@@ -308,22 +303,17 @@ class CopyChecker:
         if any(self._announced.get(name) != state for name, state in current.items()):
             self._announced |= current
             self._seen.update(name for name, (_, found) in current.items() if found)
-            for callback in self._callbacks:
-                callback()
+            self._run_callbacks()
+
+    def _run_callbacks(self) -> None:
+        for callback in self._callbacks:
+            callback()
 
     def _now(self) -> float:
         return self._clock.now().timestamp()
 
     async def _last_reading(self, filename: str) -> CopyReading | None:
-        return (await self._load()).get(filename)
-
-    async def _load(self) -> dict[str, CopyReading]:
-        """Return the readings by filename. The first call loads them from the disk."""
-        if self._readings is None:
-            saved = await read_or_empty(self._state, dict[str, CopyReading])
-            if self._readings is None:  # A concurrent call may have loaded them, and added to them since.
-                self._readings = saved
-        return self._readings
+        return (await self._readings.get()).get(filename)
 
 
 def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReading | None:

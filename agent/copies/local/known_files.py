@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from pathlib import Path
 
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import CopyReading
+from agent.copies.local.readings_findings import find_problem
 from agent.copies.local.record_history import RecordHistory
 from agent.files.references.roots.released_names import list_releases
 from agent.files.unused.ownership import KnownFile
@@ -17,7 +19,11 @@ from agent.tls.cluster_members import ClusterMembers
 class KnownFiles:
     """Methods raise Unavailable if the records cannot be read."""
 
-    def __init__(self, records: RecordStore, checker: CopyChecker, members: Callable[[], ClusterMembers]) -> None:
+    def __init__(
+        self, records: RecordStore, checker: CopyChecker, members: Callable[[], ClusterMembers], path: Path
+    ) -> None:
+        """`path` is that of the checker's file."""
+        self._path = path
         self._records = records
         self._checker = checker
         self._members = members
@@ -27,7 +33,12 @@ class KnownFiles:
         return RecordHistory(self._members().cluster, await list_releases(self._records, with_marks=True))
 
     async def list_files(self) -> dict[str, KnownFile]:
-        """Return the files. The result holds only for those that no object names, also before the scrubber has run."""
+        """Return the files. The result holds only for those that no object names, also before the scrubber has run.
+
+        Raises OwnersUnknown.
+        """
+        if problem := await find_problem(self._checker, self._path):
+            raise problem
         history = await self.read_history()
         return await asyncio.to_thread(_describe, await self._checker.list_readings(), history)
 

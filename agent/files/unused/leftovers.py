@@ -31,6 +31,7 @@ class LeftoverCleaner:
     async def list_leftovers(self) -> list[Leftover]:
         """List unfinished uploads and expired trash."""
         found = await self._files.finder.find(is_wanted=is_partial_upload)
+        found.check_owners_known()
         await asyncio.to_thread(found.set_aside_unmanaged)
         expired = await self._files.trash.find_expired()
         if expired:

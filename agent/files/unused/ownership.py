@@ -9,8 +9,11 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import chain
+from pathlib import Path
 from typing import NamedTuple
 
+from agent.base.errors import Unavailable
+from agent.base.text.advice import Message
 from agent.files.batches import batches
 from agent.files.file_kinds import OTHER_KIND
 from agent.files.file_store import FileStore
@@ -19,6 +22,7 @@ from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.store_owner import StoreOwner
 from agent.files.upload_names import is_upload_name
+from agent.files.wire import KeptFile
 
 _UNFINISHED_TRANSFER = re.compile(r"\.(?:upload|fetch)(?:-[0-9a-f]{16,32})+\.part")
 """The names of `upload_traces.py` and `partial_files.py`, also those of other heads."""
@@ -36,17 +40,28 @@ class KnownFile(NamedTuple):
     """Its object went with the records, so nobody has let the file go."""
 
 
+class OwnersUnknown(Unavailable):
+    """The file with the known files cannot be read. `problem` follows its path, and `remedy` "To fix that,"."""
+
+    def __init__(self, path: Path, problem: Message, remedy: Message) -> None:
+        self.effect = Message("{}, so the agent cannot tell its own files from those of the site", problem)
+        self.remedy = remedy
+        self.blocker = KeptFile.of(str(path), Message("{}. To fix that, {}", self.effect, remedy))
+        super().__init__(Message("{} {}", path, self.blocker.message))
+
+
 ListKnownFiles = Callable[[], Awaitable[Mapping[str, KnownFile]]]
-"""Returns the files by the names that the objects had for them."""
+"""Returns the files by the names that the objects had for them. Raises OwnersUnknown."""
 
 
 async def select_unmanaged(
     store: FileStore, list_known: ListKnownFiles, filenames: Sequence[str], search: ReferenceSearch
 ) -> set[str]:
     """Return those of the unreferenced files that are the site's, whatever their kind. Raises Unavailable."""
+    known = await list_known()  # Also without files, so that a cleanup is refused whatever the store has.
     if not filenames:
         return set()
-    orphans, versions = await asyncio.to_thread(_locate, await list_known(), search.graph.index)
+    orphans, versions = await asyncio.to_thread(_locate, known, search.graph.index)
 
     def needs_proof(filename: str) -> bool:
         if is_upload_name(filename):  # Only an agent makes such a name, so the content may have changed.

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from agent.config import load
-from agent.copies.local.checker import READINGS_FILE
+from agent.copies.local.stored_readings import READINGS_FILE
 from agent.files.references.roots.released_names import list_releases
 from tests.files.unused.ownership_site import (
     REMOVE,
