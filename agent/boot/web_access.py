@@ -2,34 +2,16 @@
 
 from __future__ import annotations
 
-import os
 import stat
-import struct
 from collections.abc import Sequence
-from enum import IntEnum
 from pathlib import Path
 
+from agent.base.disks.acls import EXECUTE, Subject, Tag, convert_mode, read_acl, write_acl
 from agent.base.text.advice import Command, command
 from agent.config.lookups import read_local_users
 
 _WEB_USERS = ("www-data", "nginx", "apache")
 """The packages of nginx and Apache create these as local users."""
-
-# The format is that of linux/posix_acl_xattr.h.
-_ACL = "system.posix_acl_access"
-_HEADER = struct.pack("<I", 2)
-_ENTRY = struct.Struct("<HHI")
-"""A tag, the permissions, and the number of a user or a group."""
-_NO_ID = 2**32 - 1
-_EXECUTE = 1
-
-
-class _Tag(IntEnum):
-    USER_OBJ = 0x01
-    USER = 0x02
-    GROUP_OBJ = 0x04
-    MASK = 0x10
-    OTHER = 0x20
 
 
 def may_web_server_enter(directory: Path) -> bool:
@@ -39,9 +21,9 @@ def may_web_server_enter(directory: Path) -> bool:
         return True
     if not mode & stat.S_IXGRP:  # With an ACL, the group's bits are its mask.
         return False
-    admitted = {uid for tag, permissions, uid in _read_acl(directory) if tag == _Tag.USER and permissions & _EXECUTE}
+    acl = read_acl(directory)
     users = _find_web_users()
-    return bool(users) and admitted.issuperset(users.values())
+    return bool(users) and all(acl.get(Subject(Tag.USER, uid), 0) & EXECUTE for uid in users.values())
 
 
 def admit_web_server(directory: Path) -> list[str]:
@@ -51,17 +33,11 @@ def admit_web_server(directory: Path) -> list[str]:
     """
     mode = directory.stat().st_mode
     users = _find_web_users()
-    if mode & stat.S_IXOTH or not users or _read_acl(directory):
+    if mode & stat.S_IXOTH or not users or read_acl(directory):
         return []
-    group = (mode & stat.S_IRWXG) >> 3
-    entries = [
-        (_Tag.USER_OBJ, (mode & stat.S_IRWXU) >> 6, _NO_ID),
-        *((_Tag.USER, _EXECUTE, uid) for uid in sorted(set(users.values()))),
-        (_Tag.GROUP_OBJ, group, _NO_ID),
-        (_Tag.MASK, group | _EXECUTE, _NO_ID),
-        (_Tag.OTHER, mode & stat.S_IRWXO, _NO_ID),
-    ]
-    os.setxattr(directory, _ACL, _HEADER + b"".join(_ENTRY.pack(*entry) for entry in entries))
+    acl = convert_mode(mode) | {Subject(Tag.USER, uid): EXECUTE for uid in users.values()}
+    acl[Subject(Tag.MASK)] |= EXECUTE
+    write_acl(directory, acl)
     return list(users)
 
 
@@ -77,10 +53,3 @@ def admit_command(directories: Sequence[Path]) -> Command:
 def _find_web_users() -> dict[str, int]:
     users = read_local_users()
     return {name: users[name] for name in _WEB_USERS if name in users}
-
-
-def _read_acl(directory: Path) -> list[tuple[int, int, int]]:
-    try:
-        return list(_ENTRY.iter_unpack(os.getxattr(directory, _ACL)[len(_HEADER) :]))
-    except OSError:  # It has no ACL, or its file system has none at all.
-        return []

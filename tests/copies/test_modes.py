@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shlex
 import stat
 import subprocess
@@ -52,6 +53,21 @@ def sync(head: StoreHead) -> None:
     assert head.ctl("files", "sync", "--yes").returncode == 0
 
 
+def setfacl(path: Path, *words: str) -> None:
+    subprocess.run(["setfacl", *words, path], check=True)
+
+
+def close_store(head: StoreHead, acl: str) -> None:
+    head.root.chmod(0o770)
+    setfacl(head.root, "-m", acl)
+
+
+def list_readers(path: Path) -> set[str]:
+    """Return the named entries of the file's ACL that let somebody read it, such as `user:77`."""
+    listing = subprocess.run(["getfacl", "-cnpe", path], check=True, capture_output=True, text=True).stdout
+    return set(re.findall(r"^(\w+:\d+):.*#effective:r", listing, re.MULTILINE))
+
+
 def corrupt(head: StoreHead, filename: str) -> None:
     (head.root / filename).write_bytes(bytes(len(CONTENT)))
     assert head.ctl("files", "verify").returncode == 3
@@ -59,9 +75,9 @@ def corrupt(head: StoreHead, filename: str) -> None:
 
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
-    ("source", "store", "expected"), [(0o600, 0o775, 0o640), (0o644, 0o775, 0o644), (0o600, 0o770, 0o644)]
+    ("source", "store", "expected"), [(0o600, 0o775, 0o640), (0o644, 0o775, 0o644), (0o600, 0o770, 0o640)]
 )
-def test_a_private_upload_stays_private_in_a_store_that_others_may_enter(
+def test_a_private_upload_stays_private_in_any_store(
     heads: list[StoreHead], tmp_path: Path, source: int, store: int, expected: int
 ) -> None:
     one, two, _ = heads
@@ -70,6 +86,91 @@ def test_a_private_upload_stays_private_in_a_store_that_others_may_enter(
     two.work()
     assert mode_of(one.root / filename) == expected
     assert mode_of(two.root / filename) == expected
+
+
+@pytest.mark.programs("setfacl")
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    ("acl", "expected"),
+    [
+        ("u:77:x,g:78:rx,u:79:r", {"user:77", "group:78"}),
+        ("u:77:x,m::r", set()),
+        ("u:77:x,o::x", set()),
+        ("u:77:x,u:78:x,d:u:78:-,d:g:79:r", {"user:77", "group:79"}),
+    ],
+    ids=["closed", "masked", "open", "default ACL"],
+)
+def test_whom_a_closed_store_admits_reads_a_private_upload_on_that_head(
+    heads: list[StoreHead], tmp_path: Path, acl: str, expected: set[str]
+) -> None:
+    one, two, three = heads
+    close_store(one, acl)
+    close_store(two, "u:80:x")
+    filename = add(one, write(tmp_path / "image", 0o600))
+    two.work()
+    three.work()
+    assert [list_readers(head.root / filename) for head in heads] == [expected, {"user:80"}, set()]
+    assert [mode_of(head.root / filename) for head in heads] == [0o640] * 3
+
+
+@pytest.mark.uid0
+@pytest.mark.release
+@pytest.mark.programs("setfacl")
+def test_the_owner_and_the_group_of_a_closed_store_read_a_private_upload(
+    heads: list[StoreHead], tmp_path: Path
+) -> None:
+    one = heads[0]
+    os.chown(one.root, 77, 78)
+    one.root.chmod(0o770)
+    assert list_readers(one.root / add(one, write(tmp_path / "image", 0o600))) == {"user:77", "group:78"}
+
+
+@pytest.mark.programs("setfacl")
+def test_a_user_who_is_admitted_later_reads_only_the_uploads_and_nothing_is_verified_again(
+    heads: list[StoreHead], tmp_path: Path
+) -> None:
+    one = heads[0]
+    close_store(one, "u:77:x")
+    filename = add(one, write(tmp_path / "image", 0o600))
+    registered = write(one.root / "site.img", 0o640)
+    closed_by_site = write(one.root / filename.replace("gpu", "closed"), 0o600)
+    one.run(one.copies.readers.update())
+    setfacl(one.root, "-m", "g:78:x")
+    one.run(one.copies.readers.update())
+
+    assert list_readers(one.root / filename) == {"user:77", "group:78"}
+    assert one.run(one.copies.own.inspect())[filename].state is CopyState.INTACT
+    assert list_readers(registered) == set()
+    assert "system.posix_acl_access" not in os.listxattr(closed_by_site)
+
+
+@pytest.mark.programs("setfacl")
+def test_the_copy_of_a_private_registered_file_gets_no_readers(heads: list[StoreHead]) -> None:
+    one, two, _ = heads
+    close_store(two, "u:77:x")
+    filename = add(one, write(one.root / "gpu.img", 0o640))
+    sync(two)
+    assert list_readers(two.root / filename) == set()
+
+
+@pytest.mark.release
+@pytest.mark.programs("setfacl")
+@pytest.mark.parametrize("source", [0o600, 0o644, None], ids=["private upload", "open upload", "sync"])
+def test_a_repaired_private_upload_has_its_readers_again(
+    heads: list[StoreHead], tmp_path: Path, source: int | None
+) -> None:
+    one, two, _ = heads
+    close_store(one, "u:77:x")
+    filename = add(one, write(tmp_path / "image", 0o600))
+    two.work()
+    corrupt(one, filename)
+    if source:
+        assert one.ctl("images", "set", "gpu", "--content", write(tmp_path / "image", source)).returncode == 0
+    else:
+        sync(one)
+    assert (one.root / filename).read_bytes() == CONTENT
+    assert mode_of(one.root / filename) == 0o640
+    assert list_readers(one.root / filename) == {"user:77"}
 
 
 @pytest.mark.quick_cases(1)

@@ -176,12 +176,14 @@ class CopyChecker:
         readings = await self._readings.get()
         return any(reading.is_written and reading.stamp.has_same_content(stamp) for reading in readings.values())
 
-    async def follow_chmod(self, before: FileStamp, after: FileStamp) -> None:
-        """Keep the readings of a file valid after the agent has changed its mode, and so its ctime."""
+    async def follow_chmod(self, ctimes: Mapping[FileStamp, int]) -> None:
+        """Keep readings valid after the agent has changed permissions. `ctimes` has the new ones, by former stamp."""
+        if not ctimes:
+            return
         readings = await self._readings.get()
         for name, reading in readings.items():
-            if reading.stamp == before:
-                readings[name] = replace(reading, stamp=before._replace(ctime=after.ctime))
+            if ctime := ctimes.get(reading.stamp):
+                readings[name] = replace(reading, stamp=reading.stamp._replace(ctime=ctime))
                 self._readings.note_change()
 
     async def remember_failure(

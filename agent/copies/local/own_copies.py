@@ -119,7 +119,7 @@ class OwnCopies:
                 if not is_own or stored.status.st_uid != os.geteuid():
                     return False
                 status = await stored.make_readable()
-                await self._checker.follow_chmod(before, FileStamp.of(status))
+                await self._checker.follow_chmod({before: status.st_ctime_ns})
                 if status.st_mode & stat.S_IROTH:  # Some file systems ignore a chmod.
                     log.info("File made readable for a boot set", filename=filename)
                     return True

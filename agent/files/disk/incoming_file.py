@@ -21,13 +21,14 @@ from agent.base.text.advice import Message, ctl
 from agent.base.text.formatting import format_bytes
 from agent.config.values import DiskShare
 from agent.files.disk.file_thread import FileThread
+from agent.files.disk.private_uploads import PRIVATE_MODE, grant_reading, list_admitted
 from agent.files.disk.renames import move_own_file
 from agent.files.disk.store_root import StoreRoot, check_path
 from agent.files.disk.syscalls import allocate, try_lock
+from agent.files.upload_names import is_upload_name
 
 _MODE = 0o644
 """The site's web server reads the file as another user. The unit's umask would forbid that."""
-_PRIVATE_MODE = 0o640
 _FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _WRITEBACK_BYTES = 16 * BLOCK_BYTES
 """So much is written to the disk at once. One fsync of gigabytes would stall a database on the same disk."""
@@ -86,11 +87,6 @@ class IncomingFile:
         """Give the file its name, durably, and create its directories. Raises Conflict (`exists`) if it is taken."""
         with self._explained():
             return await self._thread.run(lambda: self._rename(filename))
-
-    async def is_store_open(self) -> bool:
-        """Return whether all users may enter the store."""
-        with self._explained():
-            return await self._thread.run(lambda: bool(os.fstat(self._store.fd).st_mode & stat.S_IXOTH))
 
     def discard(self) -> None:
         """Do not keep a resumable file, for example because its checksum is wrong."""
@@ -200,7 +196,10 @@ class IncomingFile:
     def _rename(self, filename: str) -> os.stat_result:
         require_mounted((self._root / filename).parent)
         if self._fd >= 0:  # Otherwise an earlier attempt has set the mode, and closed the file.
-            os.fchmod(self._fd, _PRIVATE_MODE if self.is_private else _MODE)
+            os.fchmod(self._fd, PRIVATE_MODE if self.is_private else _MODE)
+            if is_upload_name(filename):
+                with suppress(OSError):  # Without ACLs, only the store's group reads a private upload.
+                    grant_reading(self._fd, list_admitted(self._store))
             os.fsync(self._fd)
         with ExitStack() as stack:
             directory, temporary = self._store.open_parent(self._temporary)

@@ -181,8 +181,7 @@ class UploadService:
         # Protect the name before the file exists, or a sweep could remove it.
         stack.enter_context(self._sweeper.protect(part))
         file = await stack.enter_async_context(receive_file(self._disks, config.root, part, body.size, config.reserve))
-        # A closed store protects the file, and a server that an ACL admits to it must still read the file.
-        file.is_private = body.is_private and await file.is_store_open()
+        file.is_private = body.is_private
         await body.receive(file.write)
         if not file.size:
             raise InvalidValue(_EMPTY)

@@ -14,10 +14,23 @@ from agent.base.errors import Conflict, NoSpace, NotFound, Unavailable
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.stored_file import open_stored_file
+from agent.files.upload_names import upload_name
+from tests.support.machine.disk_faults import covered
 from tests.support.machine.disks import DISKS
 
 DATA = os.urandom(2 * BLOCK_BYTES + 5)
 NONE = DiskShare()
+
+
+@pytest.mark.root
+async def test_a_private_upload_stays_private_without_acls(tmp_path):
+    with covered(tmp_path, "-t", "ramfs", "-o", "mode=770", "store"):
+        os.chown(tmp_path, 77, 78)
+        async with receive_file(DISKS, tmp_path, ".a.part", 1, NONE) as file:
+            file.is_private = True
+            await file.write(b"1")
+            status = await file.rename(upload_name("gpu", "content", "0" * 8, await file.finish()))
+    assert status.st_mode & 0o777 == 0o640
 
 
 async def test_a_file_gets_its_name_when_it_is_whole(tmp_path):
