@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from agent.config import FilesConfig, LiveConfig, load
-from agent.copies.local.checker import READINGS_FILE
+from agent.copies.local.stored_readings import READINGS_FILE
 from agent.files.references.roots.host_files import HostReferences
 from agent.files.references.roots.released_names import list_releases
 from agent.files.references.store_owner import StoreOwner, find_store_owner
