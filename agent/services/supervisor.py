@@ -127,7 +127,7 @@ class Supervisor:
             self.table,
             self.states,
             self.restarter,
-            self._request_runner.is_busy,
+            self._request_runner.locks.is_busy,
         )
         self._table_json = b""
         self._table_json_revision = -1
@@ -303,7 +303,7 @@ class Supervisor:
     async def _restart(self, name: str, cause: str) -> None:
         """Restart a unit, if the policy still decides so after other requests for the unit have ended."""
         try:
-            async with self._request_runner.lock(name):
+            async with self._request_runner.locks.lock(name):
                 unit = self._units.get(name)
                 if unit is None:
                     return

@@ -115,6 +115,19 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     )
 
 
+async def find_upholders(systemd: SystemdProxy, unit: str) -> tuple[str, ...]:
+    """Find the units that uphold a unit, and that are active or about to be. Raises BusError."""
+    found = await systemd.properties(unit, ("LoadState", "UpheldBy"))
+    if found.get("LoadState") != "loaded":  # Nothing can start it, as when it is masked.
+        return ()
+    upholders = []
+    for row in await systemd.list_loaded(related_units(found, "UpheldBy")):
+        name, _description, _load_state, active_state, _sub_state, _following, _path, _job_id, job_type, *_ = row
+        if job_type != "stop" and (active_state in _ACTIVE or job_type):
+            upholders.append(name)
+    return tuple(sorted(upholders))
+
+
 async def read_enablement(disks: Disks, systemd: SystemdProxy, unit: str) -> Enablement:
     """Read the state of a unit file, and its links. Raises BusError."""
     state = await systemd.file_state(unit)

@@ -341,3 +341,173 @@ async def test_a_failure_of_systemctl_comes_with_the_state_of_the_unit_file(mach
         (service,) = await (await machine.ask(action, ONE))
     assert service.actions[0].result == result
     assert service.actions[0].detail.startswith(f"its unit file is {action}d now, and `systemctl {action}` has failed")
+
+
+async def run_slow_service(machine):
+    """Start a service whose next start hangs."""
+    machine.systemd.install(SLOW, Spec(Behaviour.SLOW, reloads=True), "enabled")
+    machine.systemd.may_finish_start.set()
+    await machine.systemd.ended(machine.systemd.start(SLOW))
+    machine.systemd.may_finish_start.clear()
+
+
+async def hang_in_restart(machine, actions, *others):
+    client = await machine.ask(actions, SLOW, *others)
+    await wait_for(lambda: machine.supervisor.unit(SLOW).active_state == "activating")
+    return client
+
+
+async def results_of(client, name=SLOW):
+    """Wait for the answer to a request, and return the results of its actions on one service."""
+    await wait_for(client.done)
+    (service,) = [service for service in client.result() if f"{service.name}.service" == name]
+    return " ".join(action.result for action in service.actions)
+
+
+@pytest.mark.quick_cases(3)
+@pytest.mark.parametrize(
+    ("first", "waiting", "stop"),
+    [
+        ("restart", [], "stop"),
+        ("restart", ["restart", "reload", "start"], "stop"),
+        ("restart", ["enable,restart", "enable"], "disable,stop"),
+        ("restart,enable", ["stop,start"], "stop"),
+        ("enable,restart,reload", ["disable", "reload,restart"], "stop"),
+    ],
+)
+async def test_a_stop_does_not_wait_behind_a_restart_and_no_earlier_request_undoes_it(machine, first, waiting, stop):
+    await run_slow_service(machine)
+    async with machine.agent() as supervisor:
+        restart = await hang_in_restart(machine, first, ONE)
+        clients = [await machine.ask(actions, SLOW, ONE) for actions in waiting]
+        assert set((await results_of(await machine.ask(stop, SLOW, ONE))).split()) == {"done"}
+        assert "failed" in await results_of(restart)
+        await wait_for(lambda: all(client.done() for client in clients))
+        for name in (SLOW, ONE):
+            await machine.reaches(name, "inactive")
+            assert "disable" not in stop or supervisor.unit(name).file_state == "disabled"
+
+
+async def test_a_stop_does_not_wait_for_the_restart_of_another_service_of_the_same_request(machine):
+    await run_slow_service(machine)
+    async with machine.agent():
+        client = await hang_in_restart(machine, "restart,start", ONE)
+        assert await results_of(await machine.ask("stop", ONE), ONE) == "done"
+        assert [request["units"] for request in (await machine.saved.read())["sequences"].values()] == [[SLOW]]
+        machine.systemd.may_finish_start.set()
+        assert await results_of(client) == "done done"
+        assert (await results_of(client, ONE)).endswith(("failed", "skipped"))
+        await machine.reaches(ONE, "inactive")
+
+
+@pytest.mark.parametrize("origin", ["policy", "resumed request"])
+async def test_a_stop_does_not_wait_behind_a_reload_that_waits_for_a_restart_without_a_client(machine, origin):
+    await run_slow_service(machine)
+    if origin == "resumed request":
+        request = {"units": [SLOW], "actions": ["restart", "start"], "began": machine.clock.now().timestamp() + 1e9}
+        await machine.saved.write({"sequences": {"key": request}})
+    async with machine.agent() as supervisor:
+        if origin == "policy":
+            await machine.crash(SLOW)
+        await wait_for(lambda: supervisor.unit(SLOW).active_state == "activating")
+        reload = await machine.ask("reload", SLOW)
+        assert await results_of(await machine.ask("stop", SLOW)) == "done"
+        assert await results_of(reload) == "failed"
+        await machine.reaches(SLOW, "inactive")
+        assert not (await machine.saved.read())["sequences"]
+
+
+@pytest.mark.parametrize(("later", "method"), [("restart", "RestartUnit"), ("reload", "ReloadUnit")])
+async def test_a_request_during_a_slow_restart_runs_after_it(machine, later, method):
+    await run_slow_service(machine)
+    async with machine.agent():
+        first = await hang_in_restart(machine, "restart")
+        calls = machine.systemd.calls.count(method)
+        second = await machine.ask(later, SLOW)
+        await (await machine.ask("disable,start", TWO))  # This takes longer than the way to a job.
+        assert machine.systemd.calls.count(method) == calls
+        machine.systemd.may_finish_start.set()
+        assert await results_of(first) == await results_of(second) == "done"
+        assert machine.systemd.calls.count(method) == calls + 1
+
+
+async def test_a_start_after_a_stop_that_has_replaced_a_restart_runs(machine):
+    await run_slow_service(machine)
+    async with machine.agent():
+        await hang_in_restart(machine, "restart")
+        stop = await machine.ask("stop", SLOW)
+        start = await machine.ask("start", SLOW)
+        assert await results_of(stop) == "done"
+        machine.systemd.may_finish_start.set()
+        assert await results_of(start) == "done"
+
+
+async def test_a_stop_lets_a_running_reload_finish(machine):
+    await run_slow_service(machine)
+    machine.systemd.may_finish_reload.clear()
+    async with machine.agent():
+        reload = await machine.ask("reload", SLOW)
+        stop = await machine.ask("stop", SLOW)
+        await machine.called("ReloadUnit")
+        await (await machine.ask("disable,start", TWO))  # This takes longer than the way to a job.
+        machine.systemd.may_finish_reload.set()
+        assert await results_of(reload) == await results_of(stop) == "done"
+
+
+async def uphold_one(machine, upholder):
+    machine.systemd.install(upholder, Spec(upholds=ONE), "enabled")
+    await machine.systemd.ended(machine.systemd.start(upholder))
+
+
+@pytest.mark.parametrize("actions", ["stop", "disable,stop"])
+@pytest.mark.parametrize("upholder", ["stack.service", "multi-user.target"])
+async def test_the_stop_of_an_upheld_service_fails_and_names_the_other_unit(machine, actions, upholder):
+    await uphold_one(machine, upholder)
+    machine.systemd.lasting_pids[ONE] = [77]
+    async with machine.agent():
+        (service,) = await (await machine.ask(actions, ONE))
+    stop = service.actions[-1]
+    assert stop.result == "failed"
+    assert upholder in stop.detail
+    assert "kill" not in stop.detail
+    assert (f"systemctl stop {upholder} {ONE}" in stop.detail) is (upholder == "stack.service")
+
+
+@pytest.mark.parametrize("reason", ["stopped", "masked"])
+async def test_a_stop_succeeds_if_the_unit_that_upholds_the_service_cannot_start_it(machine, reason):
+    await uphold_one(machine, "stack.service")
+    if reason == "stopped":
+        await machine.systemd.ended(machine.systemd.stop("stack.service"))
+    else:
+        machine.systemd.mask(ONE)
+        machine.systemd.reload()
+    async with machine.agent():
+        assert await results_of(await machine.ask("stop", ONE), ONE) == "done"
+
+
+async def test_one_request_stops_a_service_after_the_unit_that_upholds_it(machine):
+    stack = "clusterware-stack.service"
+
+    class LateManager(WatchedManager):
+        async def run_job(self, verb, unit, timeout, **options):
+            for _ in range(30 if unit == stack else 0):
+                await self.system_state()
+            return await super().run_job(verb, unit, timeout, **options)
+
+    machine.systemd.install(stack, Spec(Behaviour.STUBBORN, upholds=ONE), "enabled")
+    await machine.systemd.ended(machine.systemd.start(stack))
+    machine.manager = LateManager(DISKS, machine.bus.address)
+    async with machine.agent():
+        client = await machine.ask("stop", ONE, stack)
+        await machine.called("StopUnit", 2)
+        machine.systemd.may_finish_stop.set()
+        assert await results_of(client, ONE) == "done"
+        await machine.reaches(ONE, "inactive")
+
+
+async def test_services_that_uphold_each_other_do_not_block_their_stop(machine):
+    machine.systemd.install(ONE, Spec(upholds=TWO), "enabled")
+    machine.systemd.install(TWO, Spec(upholds=ONE), "enabled")
+    machine.systemd.reload()
+    async with machine.agent():
+        await wait_for((await machine.ask("stop", ONE, TWO)).done)

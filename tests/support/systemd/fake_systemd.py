@@ -56,6 +56,9 @@ class FakeSystemd:
         """Seconds by which each call is late."""
         self.may_finish_start = asyncio.Event()
         """A slow service stays activating until this is set."""
+        self.may_finish_reload = asyncio.Event()
+        """A slow service stays reloading while this is cleared."""
+        self.may_finish_reload.set()
         self.may_finish_stop = asyncio.Event()
         """A stubborn service stays deactivating until this is set. Then systemd kills it."""
         self._held: list[Message] | None = None
@@ -234,7 +237,7 @@ class FakeSystemd:
             return None
         try:
             if message.interface == PROPERTIES and message.member == "GetAll":
-                return Message.new_method_return(message, "a{sv}", [self._unit_at(message.path).properties()])
+                return Message.new_method_return(message, "a{sv}", [self._get_all(message.path)])
             if message.interface == PROPERTIES and message.path == ROOT:
                 text = {"SystemState": self.state, "Version": self.version}.get(message.body[1])
                 answer = Variant("t", self.boot) if text is None else Variant("s", text)
@@ -335,11 +338,16 @@ class FakeSystemd:
         unit = self._unit_at(path)
         self.asked.add(unit.name)
         if setting := INVERSE_DEPENDENCIES.get(name):
-            others = self._units.values()
-            return Variant(
-                "as", [other.name for other in others if unit.name in other.spec.dependencies[setting].split()]
-            )
+            return Variant("as", [other.name for other in self._find_dependents(unit, setting)])
         return unit.properties()[name]
+
+    def _get_all(self, path: str) -> dict[str, Variant]:
+        unit = self._unit_at(path)
+        upholders = [other.name for other in self._find_dependents(unit, "Upholds")]
+        return unit.properties() | {"UpheldBy": Variant("as", upholders)}
+
+    def _find_dependents(self, unit: FakeUnit, setting: str) -> list[FakeUnit]:
+        return [other for other in self._units.values() if unit.name in other.spec.dependencies[setting].split()]
 
     def _unit_at(self, path: str) -> FakeUnit:
         for unit in [*self._units.values(), *(FakeUnit(name) for name in self._files)]:
@@ -410,7 +418,9 @@ class FakeSystemd:
             raise Refusal("JobTypeNotApplicable", f"Job type reload is not applicable for unit {name}.")
         if unit.job and unit.job_method == method:
             return f"{ROOT}/job/{unit.job}"
-        if method == "StopUnit" and unit.job in self._jobs and unit.job_method == "StartUnit":
+        if method == "ReloadUnit" and unit.job_method in ("StartUnit", "RestartUnit") and unit.job:
+            return f"{ROOT}/job/{unit.job}"
+        if method == "StopUnit" and unit.job in self._jobs:
             replaced, task = self._jobs.pop(unit.job)
             task.cancel()
             self._signal("JobRemoved", "uoss", [unit.job, replaced, unit.name, "canceled"])
@@ -430,7 +440,7 @@ class FakeSystemd:
             self.switch(f"{helper[2]}.service", "enabled" if helper[1] == "enable" else "disabled")
             result = self.helper_result
         elif method == "ReloadUnit":
-            result = "done" if unit.active_state == "active" else "invalid"
+            result = await self._reload(unit)
         else:
             if method in ("StopUnit", "RestartUnit"):
                 await self._stop(unit)
@@ -442,7 +452,25 @@ class FakeSystemd:
         if unit.job == number:
             unit.job = 0
         self._changed(unit)
+        if method == "StopUnit" and self._is_upheld(unit):
+            self.start(unit.name)
         self._collect(unit)
+
+    def _is_upheld(self, unit: FakeUnit) -> bool:
+        upholders = self._find_dependents(unit, "Upholds")
+        is_held = any(other.active_state == "active" and not other.job for other in upholders)
+        return is_held and unit.load_state == "loaded"
+
+    async def _reload(self, unit: FakeUnit) -> str:
+        if unit.active_state != "active":
+            return "invalid"
+        if unit.spec.behaviour is Behaviour.SLOW:
+            unit.enter("reloading", "reload")
+            self._changed(unit)
+            await self.may_finish_reload.wait()
+            unit.enter("active", "running")
+            self._changed(unit)
+        return "done"
 
     async def _start(self, unit: FakeUnit) -> str:
         if unit.active_state == "active":

@@ -79,7 +79,8 @@ class FakeUnit:
         job_path = f"/org/freedesktop/systemd1/job/{self.job}" if self.job else "/"
         description = self.spec.description if self.load_state == "loaded" else self.name
         state = [self.load_state, self.active_state, self.sub_state]
-        return [self.name, description, *state, "", self.path, self.job, "", job_path]
+        job_type = self.job_method.removesuffix("Unit").lower() if self.job else ""
+        return [self.name, description, *state, "", self.path, self.job, job_type, job_path]
 
     def properties(self) -> dict[str, Variant]:
         """All properties by name."""
@@ -87,6 +88,7 @@ class FakeUnit:
         return {
             **times,
             **{f"{name}Monotonic": value for name, value in times.items()},
+            "LoadState": Variant("s", self.load_state),
             "ActiveState": Variant("s", self.active_state),
             "SubState": Variant("s", self.sub_state),
             "Job": Variant("(uo)", [self.job, f"/org/freedesktop/systemd1/job/{self.job}" if self.job else "/"]),

@@ -39,6 +39,7 @@ class Spec:
     binds_to: str = ""
     requires: str = ""
     wants: str = ""
+    upholds: str = ""
     after: str = ""
     refuses_stop: bool = False
 
@@ -50,6 +51,7 @@ class Spec:
             "BindsTo": self.binds_to,
             "Requires": self.requires,
             "Wants": self.wants,
+            "Upholds": self.upholds,
             "After": self.after,
         }
 
