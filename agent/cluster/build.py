@@ -151,7 +151,7 @@ def build_cluster(
                 find_sole_files,
                 backups,
             ),
-            *removal_routes.routes(heads.service, membership, find_sole_files, providers.find_obstacle),
+            *removal_routes.routes(heads.service, membership, find_sole_files, providers.survey),
             *ca_routes.routes(rotation),
             *peer_routes.routes(etcd, records),
         ],

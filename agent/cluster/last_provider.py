@@ -5,7 +5,7 @@ What only one head is meant to provide is no obstacle: to wait would not help.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -22,7 +22,7 @@ STABLE_UPTIME = timedelta(seconds=30)
 
 
 class Obstacle(NamedTuple):
-    """Why a head must keep running. `reason` ends with the command that shows more."""
+    """Why a head must keep running. `reason` may end with a command that shows more."""
 
     kind: StopObstacle
     reason: Message
@@ -33,17 +33,26 @@ class HeadServices(NamedTuple):
 
     services: Sequence[Service]
     now: datetime
+    is_shutting_down: bool = False
 
 
-def find_last_boot_set(uid: str, sets: Iterable[SetHeads]) -> Obstacle | None:
-    """Return the first set that is active only on the head `uid`, while another head is behind."""
+def find_last_boot_set(uid: str, sets: Iterable[SetHeads], shutting_down: Collection[str] = ()) -> Obstacle | None:
+    """Return the first set that is active only on the head `uid`, while another head is behind or `shutting_down`."""
     for boot_set in sets:
-        if boot_set.in_force == [uid] and boot_set.behind:
+        leaving = [other for other in boot_set.in_force if other in shutting_down]
+        if [other for other in boot_set.in_force if other not in leaving] != [uid]:
+            continue
+        if boot_set.behind:
             reason = Message(
                 "no other head serves the boot set {}, and {} is behind. To see why: {}",
                 boot_set.name,
                 head(min(boot_set.behind)),
                 ctl("bootconfigs", "show", *operands(boot_set.name)),
+            )
+            return Obstacle(StopObstacle.LAST_BOOT_SET, reason)
+        if leaving:
+            reason = Message(
+                "{} is shutting down, and no other head serves the boot set {}", head(leaving[0]), boot_set.name
             )
             return Obstacle(StopObstacle.LAST_BOOT_SET, reason)
     return None
@@ -54,10 +63,16 @@ def find_last_service(uid: str, heads: Mapping[str, HeadServices]) -> Obstacle |
     if uid not in heads:
         return None
     others = {other: table for other, table in heads.items() if other != uid}
-    only_here = _list_working(heads[uid]).difference(*map(_list_working, others.values()))
+    staying = [table for table in others.values() if not table.is_shutting_down]
+    only_here = _list_working(heads[uid]).difference(*map(_list_working, staying))
     for other, table in sorted(others.items()):
         for service in table.services:
-            if service.unit in only_here and (service.should_run or service.state is ServiceState.STARTING):
+            if service.unit not in only_here:
+                continue
+            if table.is_shutting_down and (service.should_run or _works(service, table.now)):
+                reason = Message("{} is shutting down, and {} works on no other head", head(other), service.name)
+                return Obstacle(StopObstacle.LAST_SERVICE, reason)
+            if service.should_run or service.state is ServiceState.STARTING:
                 reason = Message(
                     "{} works on no other head, and has the state {} on {}. To see why: {}",
                     service.name,

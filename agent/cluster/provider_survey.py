@@ -1,9 +1,10 @@
-"""Asks the heads which boot sets and services they provide to the nodes."""
+"""Asks the heads which boot sets and services they provide to the nodes, and whether they shut down."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -16,12 +17,22 @@ from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState
 from agent.peers.messages import PeerClient
 from agent.services.supervisor import Supervisor
-from agent.services.wire import LIST_SERVICES, Service
+from agent.services.wire import LIST_SERVICES, Service, ServicesMeta
 
 TIMEOUT = 3.0
 """Seconds for another head to list its services."""
 
-FindObstacle = Callable[[str], Awaitable[Obstacle | None]]
+
+class Providers(NamedTuple):
+    """What the other heads have answered, before the shutdown of one head."""
+
+    obstacle: Obstacle | None = None
+    """What the nodes would lose with that head."""
+    shutting_down: Collection[str] = ()
+    """The other heads that are already shutting down. A head of 0.17.0 does not report that."""
+
+
+SurveyProviders = Callable[[str], Awaitable[Providers]]
 """Takes the uid of a head."""
 
 
@@ -37,22 +48,28 @@ class ProviderSurvey:
         self._peers = peers
         self._clock = clock
 
-    async def find_obstacle(self, uid: str) -> Obstacle | None:
-        """Return what the nodes would lose with the head `uid` now. Raises Unavailable without the members."""
+    async def survey(self, uid: str) -> Providers:
+        """Ask the heads before the shutdown of the head `uid`. Raises Unavailable without the members."""
         # A head without a version has no agent.
-        serving = [other for other, head in self._heads.members.heads.items() if head.version and not head.witness]
-        if uid not in serving or len(serving) == 1:
-            return None
-        substitute = min(other for other in serving if other != uid)
-        sets, tables = await asyncio.gather(
-            self._list_sets_at_risk(substitute), asyncio.gather(*map(self._list_services, serving))
+        heads = {other: head for other, head in self._heads.members.heads.items() if head.version}
+        if heads.keys() <= {uid}:
+            return Providers()
+        serving = [other for other, head in heads.items() if not head.witness]
+        substitutes = sorted(other for other in serving if other != uid) if uid in serving else []
+        sets, answers = await asyncio.gather(
+            self._list_sets_at_risk(substitutes), asyncio.gather(*map(self._list_services, heads))
         )
-        return find_last_boot_set(uid, sets) or find_last_service(uid, dict(zip(serving, tables, strict=True)))
+        tables = dict(zip(heads, answers, strict=True))
+        shutting_down = {other for other, table in tables.items() if table.is_shutting_down and other != uid}
+        if substitutes and substitutes[0] in shutting_down:
+            sets = await self._list_sets_at_risk([other for other in substitutes if other not in shutting_down])
+        obstacle = find_last_boot_set(uid, sets, shutting_down)
+        return Providers(obstacle or find_last_service(uid, {other: tables[other] for other in serving}), shutting_down)
 
-    async def _list_sets_at_risk(self, substitute: str) -> list[SetHeads]:
-        """No set is at risk if the head `substitute` serves all."""
+    async def _list_sets_at_risk(self, substitutes: Sequence[str]) -> list[SetHeads]:
+        """No set is at risk if the first of the heads serves all. Without such a head, the sets decide nothing."""
         try:
-            return await self._sets.survey_unless_served(substitute)
+            return await self._sets.survey_unless_served(substitutes[0]) if substitutes else []
         except Unavailable:  # The check of the quorum reports a database that cannot be read.
             return []
 
@@ -62,10 +79,12 @@ class ProviderSurvey:
             if uid == self._heads.self_uid:
                 await self._supervisor.table.wait_until_current()
                 services = msgspec.json.decode(self._supervisor.table_json, type=list[Service])
-                return HeadServices(services, self._clock.now())
+                return HeadServices(services, self._clock.now(), await self._supervisor.is_shutting_down())
             if uid not in self._heads.observed_view().heads_in_state(HeadState.DOWN):
                 response = await self._peers.request(uid, LIST_SERVICES.method, LIST_SERVICES.path, timeout=TIMEOUT)
-                return HeadServices(LIST_SERVICES.decode(response.data), response.date or self._clock.now())
+                meta = msgspec.convert(response.envelope.get("meta") or {}, ServicesMeta)
+                now = response.date or self._clock.now()
+                return HeadServices(LIST_SERVICES.decode(response.data), now, meta.get("shutting_down", False))
         except (AgentError, msgspec.ValidationError):
             pass
         return HeadServices((), self._clock.now())

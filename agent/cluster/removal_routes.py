@@ -10,7 +10,7 @@ from agent.base.api.wire import steps_of
 from agent.base.errors import Forbidden
 from agent.cluster.lifecycle.down_heads import evict_down_heads
 from agent.cluster.lifecycle.manager import MembershipManager
-from agent.cluster.provider_survey import FindObstacle
+from agent.cluster.provider_survey import SurveyProviders
 from agent.heads.routes import cluster_view_meta
 from agent.heads.service import HeadService
 from agent.heads.sole_files import FindSoleFiles, SoleFiles, sole_files_meta, try_find_sole_files
@@ -108,13 +108,13 @@ async def delete_head(request: RequestContext, heads: HeadService, find: FindSol
 
 @Route(CHECK_STOP, RouteAccess.TOKEN, "HeadsRead")
 async def check_stop(
-    request: RequestContext, heads: HeadService, find: FindSoleFiles, find_obstacle: FindObstacle
+    request: RequestContext, heads: HeadService, find: FindSoleFiles, survey_providers: SurveyProviders
 ) -> Result[StopCheck]:
     """Check whether the other heads still accept changes and serve the nodes if this head is shut down now."""
     uid = heads.resolve_uid(request.path_param("uid"))
     sole_files = await try_find_sole_files(find, [uid])  # First, because it takes time and the verdict must be current.
-    obstacle = await find_obstacle(uid)
-    check = replace(await heads.check_stop(uid), sole_files=sole_files[uid])
+    obstacle, shutting_down = await survey_providers(uid)
+    check = replace(await heads.check_stop(uid, shutting_down), sole_files=sole_files[uid])
     if check.ok and obstacle:  # It must not hide one of the quorum: some clients wait only for those.
         reason = obstacle.reason
         check = replace(check, ok=False, obstacle=obstacle.kind, reason=str(reason), steps=steps_of(reason))
@@ -138,13 +138,13 @@ async def list_sole_files(
 
 
 def routes(
-    heads: HeadService, membership: MembershipManager, find_sole_files: FindSoleFiles, find_obstacle: FindObstacle
+    heads: HeadService, membership: MembershipManager, find_sole_files: FindSoleFiles, survey_providers: SurveyProviders
 ) -> list[Route]:
     """Return the routes that remove heads, and those that tell what a head's absence would cost."""
     return [
         delete_down_heads.bind(heads, membership, find_sole_files),
         evict_planned.bind(heads, membership, find_sole_files),
         delete_head.bind(heads, find_sole_files),
-        check_stop.bind(heads, find_sole_files, find_obstacle),
+        check_stop.bind(heads, find_sole_files, survey_providers),
         list_sole_files.bind(heads, find_sole_files),
     ]

@@ -31,13 +31,18 @@ def check_stop(
     up: Collection[str],
     members: Sequence[EtcdMemberStatus] | None,
     broken: Links = frozenset(),
+    *,
+    shutting_down: Collection[str] = (),
 ) -> StopCheck:
     """Decide whether the cluster works on after an orderly shutdown of the head `uid`.
 
     `up` are the uids of the heads that are up. `members` is None if the database has no quorum, and empty if the heads
-    run no etcd. `broken` are the links between heads that are known not to work.
+    run no etcd. `broken` are the links between heads that are known not to work. The other heads that are
+    `shutting_down` do not count, although they are still up.
     """
-    obstacle, reason = _find_obstacle(uid, heads, up, members, broken)
+    obstacle, reason = _find_obstacle(uid, heads, set(up).difference(shutting_down), members, broken)
+    for other in sorted(shutting_down):
+        reason = Message("{}; {} is shutting down", reason, advice.head(other))
     return StopCheck(uid, obstacle is None, obstacle, str(reason), steps=steps_of(reason) or UNSET)
 
 

@@ -34,8 +34,10 @@ from agent.services.wire import (
     CheckAttempt,
     ServiceDetails,
     ServiceResult,
+    ServicesMeta,
 )
 from agent.systemd.units import Unit
+from agent.web.cluster.forwarding import OPERATOR_HEADER
 from agent.web.connections.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result, parse_duration
@@ -48,8 +50,11 @@ _UNITS = "<{unit:unit}|services>"
 @Route(LIST_SERVICES, RouteAccess.KNOWN_HEAD, is_polled=True, is_open_to_addresses=True)
 async def list_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """List the services of this head, each up or down, with its state and the next command."""
+    # This costs a call to systemd, and only the check of `ok-to-stop` needs it.
+    is_from_agent = request.caller.authenticated_by == "certificate" and OPERATOR_HEADER not in request.http.headers
+    meta = ServicesMeta(shutting_down=True) if is_from_agent and await supervisor.is_shutting_down() else None
     await supervisor.table.wait_until_current()
-    return Result(msgspec.Raw(supervisor.table_json))
+    return Result(msgspec.Raw(supervisor.table_json), meta=meta)
 
 
 @Route(FOLLOW_SERVICES, RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))

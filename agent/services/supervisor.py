@@ -55,6 +55,8 @@ log = structlog.get_logger()
 
 _INTERVAL = 30.0
 """Seconds between two runs of the restart policy without an event, and between two polls for frozen units."""
+_SHUTDOWN_QUERY_TIMEOUT = 2.0
+"""Seconds. The head that asks waits 3 s for its whole answer."""
 
 
 class Supervisor:
@@ -270,6 +272,13 @@ class Supervisor:
             return UnitDetails()
         await self.refresh_freezer_states(lambda known: known.name == unit)
         return await self._manager.read_details(unit)
+
+    async def is_shutting_down(self) -> bool:
+        """Ask systemd whether the machine shuts down or reboots. False if it does not answer soon."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SHUTDOWN_QUERY_TIMEOUT):
+                return not self.table.silence and await self._manager.is_shutting_down()
+        return False
 
     async def refresh_freezer_states(self, is_wanted: Callable[[Unit], bool]) -> None:
         """Ask systemd whether some of the active units are frozen."""

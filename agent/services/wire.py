@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import TypedDict
 
 from msgspec import Struct
 
@@ -88,6 +89,12 @@ class Service(Struct, frozen=True):
     def next_command(self) -> Command | None:
         """`command` as words."""
         return next(iter(Message.from_steps(self.command_steps, self.command or "").commands), None)
+
+
+class ServicesMeta(TypedDict, total=False):
+    """`shutting_down` is true while the machine shuts down or reboots. Only another head's agent gets it."""
+
+    shutting_down: bool
 
 
 class ActionStatus(OpenEnum):
@@ -216,7 +223,7 @@ class CheckAttempt(Struct, frozen=True):
 
 CHECK_SERVICE = Endpoint("POST", "/head/service/{name}/check", CheckAttempt)
 READ_JOURNAL = Endpoint("GET", "/head/services/journal")
-LIST_SERVICES = Endpoint("GET", "/head/services", list[Service])
+LIST_SERVICES = Endpoint("GET", "/head/services", list[Service], meta=ServicesMeta)
 FOLLOW_SERVICES = Endpoint("GET", "/head/services/events")
 CHANGE_SERVICES = Endpoint("POST", "/head/services", list[ServiceResult], body=ServicesRequest)
 SHOW_SERVICE = Endpoint("GET", "/head/service/{name}", ServiceDetails)

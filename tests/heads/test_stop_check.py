@@ -36,6 +36,11 @@ from agent.tls.cluster_members import Head
         (["voter", "voter", "voter", "voter silent", "voter down silent"], StopObstacle.QUORUM),
         (["voter", "voter", "voter witness"], None),
         (["voter", "voter down silent", "voter witness"], StopObstacle.LAST_HEAD),
+        (["voter", "voter", "voter shutting-down"], StopObstacle.QUORUM),
+        (["voter", "voter", "voter witness shutting-down"], StopObstacle.QUORUM),
+        (["voter", "voter shutting-down"], StopObstacle.LAST_HEAD),
+        (["voter", "voter", "voter", "learner shutting-down"], None),
+        (["voter", "voter", "voter", "voter", "voter shutting-down"], None),
         (["", ""], None),
         (["", "down"], StopObstacle.LAST_HEAD),
     ],
@@ -58,7 +63,10 @@ def test_first_head_may_stop_if_the_others_work_on(cluster: list[str], obstacle:
         if {"voter", "learner"} & set(said)
     ]
 
-    result = check_stop("0", heads, [uid for uid, said in words.items() if "down" not in said], members)
+    up = [uid for uid, said in words.items() if "down" not in said]
+    shutting_down = [uid for uid, said in words.items() if "shutting-down" in said]
+
+    result = check_stop("0", heads, up, members, shutting_down=shutting_down)
 
     assert (result.ok, result.obstacle) == (obstacle is None, obstacle)
 

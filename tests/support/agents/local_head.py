@@ -83,6 +83,7 @@ class _Units(SystemdUnitManager):
         self._etcd = etcd
         self.report: Callable[[UnitEvent], None] | None = None
         """Gives an event to the running agent."""
+        self.shuts_down = False
 
     async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
         self.report = on_event
@@ -97,6 +98,9 @@ class _Units(SystemdUnitManager):
 
     async def clock_is_synchronized(self) -> bool:
         return True
+
+    async def is_shutting_down(self) -> bool:
+        return self.shuts_down
 
 
 class _HeldTasks(BackgroundTasks):

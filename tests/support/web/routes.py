@@ -8,6 +8,7 @@ from inspect import signature
 from types import SimpleNamespace
 from typing import cast
 
+from agent.cluster.provider_survey import Providers
 from agent.config import Config, LiveConfig
 from agent.heads.sole_files import SoleFiles
 from agent.images.rollback.needs import ImageNeeds
@@ -49,7 +50,7 @@ async def no_sole_files(uids: Collection[str]) -> dict[str, SoleFiles]:
 
 
 async def no_obstacle(_uid):
-    return None
+    return Providers()
 
 
 async def no_rollback_needs():
@@ -61,7 +62,7 @@ def agent_routes(**objects: object) -> list[Route]:
     objects.setdefault("disks", DISKS)
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
-    objects.setdefault("find_obstacle", no_obstacle)
+    objects.setdefault("survey_providers", no_obstacle)
     objects.setdefault("rollbacks", no_rollback_needs)
     objects.setdefault("searching_peers", SimpleNamespace(progress=None))
     if store := objects.get("store"):

@@ -182,13 +182,15 @@ def _explain_empty_list(listed: DownList, unknown: Message) -> Line:
 
 def stop_check(check: StopCheck) -> Iterator[Block]:
     """Render whether a head may be stopped, and the files that only it has."""
+    reason = Message.from_steps(check.steps or (), check.reason)
     if check.ok:
-        yield Message("{} may be stopped: {}.", head(check.uid), check.reason)
+        yield Message("{} may be stopped: {}.", head(check.uid), reason)
     else:
-        reason = Message.from_steps(check.steps or (), check.reason)
         if not reason.commands:
             reason = Message("{}. To see why: {}", reason, ctl("status"))
         yield Message("{} must keep running: {}", head(check.uid), reason)
+    for uid in check.in_maintenance:
+        yield Message("{} is in maintenance, and counts because it still runs.", head(uid))
     yield from describe_sole_files({check.uid: check.sole_files})
 
 
