@@ -148,7 +148,7 @@ class ServiceResult(Struct, frozen=True):
     changed: bool = False
     """One of the actions changed something."""
     left_out: bool = False
-    """A pattern matches the service, but does not select it. That is no fault."""
+    """A pattern matches the service, but does not select it. That is no fault. cw-headctl sets it for a standby."""
     state: ServiceState = ServiceState.STOPPED
     reason: str = ""
     command: str | None = None

@@ -16,7 +16,7 @@ from agent.ctl.client.head_lookup import head_label, request_roster
 from agent.ctl.client.parallel import run_in_parallel
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.blocks import Line
-from agent.ctl.display.errors import CliError
+from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.formats import format_count
 from agent.ctl.display.output import eprint, eprint_result, print_error
 from agent.ctl.display.result import AnyResult, Result, notice
@@ -24,7 +24,11 @@ from agent.log.sanitize import mask_secrets
 
 
 def run_on_all_heads(arguments: Arguments, agent: AgentEndpoint) -> AnyResult:
-    """Run a command on all heads: at the same time if it only reads, otherwise one after the other. Raises CliError."""
+    """Run a command on all heads: at the same time if it only reads, otherwise one after the other. Raises CliError.
+
+    The command may declare a `review`, which gets the values of all heads. Each line that it returns is a fault of
+    the whole, and makes the result degraded.
+    """
     heads = _AllHeads(arguments, agent)
     if not arguments.changes:
         outcomes = run_in_parallel(heads.run, heads.labels)
@@ -32,7 +36,11 @@ def run_on_all_heads(arguments: Arguments, agent: AgentEndpoint) -> AnyResult:
         outcomes = heads.run_with_plans()
     else:
         outcomes = heads.run_in_turn()
-    return heads.merge(outcomes)
+    faults = []
+    if "review" in arguments:
+        faults = arguments.review([outcome.value for outcome in outcomes.values() if isinstance(outcome, Result)])
+    merged = heads.merge(outcomes, faults)
+    return replace(merged, exit_status=merged.exit_status or degraded_if(faults))
 
 
 class _AllHeads:

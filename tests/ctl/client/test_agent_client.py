@@ -14,7 +14,18 @@ import pytest
 
 from agent.base.text.advice import Command, Message
 from agent.ctl.display.errors import ExitStatus
-from tests.support.ctl.running import ROOT, THREE, THREE_HEADS, TWO, acted, ctl, files, heads_answer, service
+from tests.support.ctl.running import (
+    ROOT,
+    THREE,
+    THREE_HEADS,
+    TWO,
+    acted,
+    ctl,
+    files,
+    heads_answer,
+    service,
+    service_details,
+)
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -134,7 +145,7 @@ def test_an_unknown_answer_is_an_error_of_that_head(tmp_path: Path, odd: object)
 
 def test_a_change_on_all_heads_is_confirmed_and_runs_in_turn(tmp_path: Path) -> None:
     words = ("services", "restart", "a", "--all-heads")
-    with scripted(tmp_path, ANSWERS) as agent:
+    with scripted(tmp_path, {**ANSWERS, "GET /head/service/a": ok(service_details(service("a")))}) as agent:
         refusal = ctl(agent.socket, *words)
         assert refusal.returncode == ExitStatus.USAGE
         assert "on 3 heads, one after the other: rack-a, rack-b, rack-c" in refusal.stderr

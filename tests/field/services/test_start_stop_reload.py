@@ -6,6 +6,7 @@ import json
 import subprocess
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -207,3 +208,50 @@ def test_the_audit_line_has_the_outcome_of_the_actions(units):
 
     wait_for(lambda: len(read_audit()) == 3, "three audit lines")
     assert read_audit() == [("Change applied", "1"), ("Nothing changed", "0"), ("Request failed", "1")]
+
+
+def test_a_stop_ends_a_restart_that_hangs_although_a_reload_waits_for_it(units: UnitFiles) -> None:
+    """systemd holds back the reload of a service that is ordered after the one that hangs."""
+    hook = "ExecStartPre=sh -c 'while [ -e /run/hang ]; do sleep 0.1; done'\n"
+    slow = units.run("clusterware-hangs", hook + SLEEP)
+    later = units.run("clusterware-later", f"{SLEEP}ExecReload=/bin/true", f"After={slow}.service")
+    units.head.write("/run/hang", "")
+    with ThreadPoolExecutor() as pool:
+        try:
+            restart = pool.submit(units.result, "restart", slow)
+            units.wait(slow, "activating")
+            reload = pool.submit(units.result, "reload", later)
+            wait_for(lambda: later in units.head.systemctl("list-jobs"), "the reload to be queued")
+
+            assert units.result("stop", later)["result"] == "done"
+            assert units.state(slow) == "activating"
+            assert units.result("stop", slow)["result"] == "done"
+            assert restart.result()["result"] == reload.result()["result"] == "failed"
+        finally:
+            units.head.run("rm", "/run/hang")
+
+
+@pytest.mark.parametrize("is_indirect", [False, True])
+def test_the_stop_of_an_upheld_daemon_fails_and_its_advice_works(units: UnitFiles, *, is_indirect: bool) -> None:
+    """systemd/systemd#35636: the stop job succeeds, and systemd starts the daemon again."""
+    daemon = upheld = units.run("clusterware-held")
+    if is_indirect:
+        upheld = units.run("clusterware-user", SLEEP, f"Requires={daemon}.service")
+    units.run("clusterware-stack", SLEEP, f"Upholds={upheld}.service")
+
+    done = units.head.run("cw-headctl", "services", "stop", daemon, check=False)
+
+    assert done.returncode == 1
+    assert "upheld by clusterware-stack" in done.stdout
+    assert "kill" not in done.stdout
+    units.head.run("sh", "-c", units.result("stop", daemon)["detail"].partition("Run: ")[2])
+    assert units.state(daemon) == "inactive"
+
+
+@pytest.mark.parametrize("relation", ["", "Requires=clusterware-held.service"])
+def test_a_stop_succeeds_if_it_also_stops_the_unit_that_upholds_the_daemon(units: UnitFiles, relation: str) -> None:
+    daemon = units.run("clusterware-held")
+    stack = units.run("clusterware-stack", SLEEP, f"Upholds={daemon}.service\n{relation}")
+
+    assert services(units, "stop", daemon, *([] if relation else [stack]))[0] == 0
+    assert units.state(daemon) == units.state(stack) == "inactive"

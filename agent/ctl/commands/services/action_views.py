@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.base.text.advice import Command, Message, ctl, operands
+from agent.base.text.advice import Message, ctl, operands
 from agent.base.text.formatting import join_some
 from agent.ctl.commands.services.results import ActionReport
 from agent.ctl.commands.services.selection import HeadServices
+from agent.ctl.commands.services.standbys import describe_standby
 from agent.ctl.display.blocks import Block, Diagnostic, Extra, Prose, Table, Verbatim
 from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.wire import ActionResult, ServiceResult
@@ -22,7 +23,7 @@ def action_report(report: ActionReport) -> Iterator[Block]:
         for service, step in report.steps
     ]
     yield Table(("name", "status", "action", "result", Extra("took"), Prose("detail")), rows)
-    if not report.selected_results:
+    if report.has_selected_nothing:
         yield "Nothing was done. To include a service that was skipped, name it."
     for name in report.ended:
         if report.action == "reload":
@@ -32,7 +33,7 @@ def action_report(report: ActionReport) -> Iterator[Block]:
     for service, step in report.steps:
         yield from (Verbatim(f"{service.name}: {line}") for line in step.journal)
     yield from logged_errors(report.errors, report.action)
-    yield from map(Diagnostic, restart_notes(report.services, report.planned))
+    yield from map(Diagnostic, describe_survivors(report.services))
     names = _select_journals(report)
     for service, step in report.steps:
         if step.journal_lacks_cause and service.name in names:
@@ -50,33 +51,19 @@ def logged_errors(errors: Mapping[str, Sequence[str]], action: str, where: str =
         yield from (Diagnostic(Verbatim(f"{name}: {line}")) for line in lines)
 
 
-def standby_plan(heads: Mapping[str, HeadServices], *options: str) -> Iterator[Message]:
-    """Say where a restart will start a service that is not in use. `heads` is by label."""
-    standbys = {label: services for label, services in heads.items() if services.standbys}
-    for label, services in standbys.items():
+def standby_plan(heads: Mapping[str, HeadServices]) -> Iterator[Message]:
+    """Say where a restart on all heads will skip a service. `heads` is by label."""
+    for label, services in heads.items():
         for name in services.standbys:
-            yield Message("{}: {} is stopped and not enabled. The restart will start it.", label, name)
-    if first := next(iter(standbys.values()), None):
-        yield Message("To skip stopped services, use a pattern: {}", _restart_by_pattern(first, options))
+            yield Message("{}: {} is {}, so it is skipped.", label, name, describe_standby(services.before[name]))
 
 
-def restart_notes(results: Sequence[ServiceResult], planned: HeadServices, *options: str) -> Iterator[Message]:
-    """Say what a restart has done on one head that may surprise, and is no fault."""
+def describe_survivors(results: Sequence[ServiceResult]) -> Iterator[Message]:
+    """Name the processes that have outlived a restart on one head. That is no fault."""
     for service in results:
         if pids := [str(pid) for step in service.actions for pid in step.survivors]:
             listed = join_some(pids, _MAX_PIDS)
             yield Message("Processes from before the restart of {} still run (PID {}).", service.name, listed)
-    running = {service.name for service in results if service.changed and service.status == "up"}
-    started = [name for name in planned.standbys if name in running]
-    for name in started:
-        stop = ctl("services", "stop", *operands(name))
-        yield Message("{} was stopped and not enabled, and the restart has started it. To stop it: {}", name, stop)
-    if started:
-        yield Message("To skip stopped services next time, use a pattern: {}", _restart_by_pattern(planned, options))
-
-
-def _restart_by_pattern(services: HeadServices, options: Sequence[str]) -> Command:
-    return ctl("--all-heads", "services", "restart", *options, *operands(*services.as_patterns))
 
 
 def _select_journals(report: ActionReport) -> list[str]:

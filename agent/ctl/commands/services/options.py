@@ -9,7 +9,7 @@ from agent.base.arguments.argparse_internals import Subparsers
 from agent.base.text.forms import split_list
 from agent.base.text.service_names import unique_names
 from agent.ctl.commands.services.action_views import standby_plan
-from agent.ctl.commands.services.actions import ADDED_BY_NOW, preview_restart, restart, run_action
+from agent.ctl.commands.services.actions import ADDED_BY_NOW, preview_restart, restart, review_restart, run_action
 from agent.ctl.commands.services.listing import list_services, show_properties, show_status
 from agent.ctl.commands.services.logs import show_journal
 from agent.ctl.commands.services.pause import pause_restarts, resume_restarts
@@ -84,7 +84,7 @@ def _add_action_commands(commands: Subparsers) -> None:
     _add_settle_option(_add_action(commands, "start"))
     _add_action(commands, "stop")
     restarting = _add_action(commands, "restart", restart)
-    restarting.set_defaults(preview=preview_restart, preview_view=standby_plan, previewed=None)
+    restarting.set_defaults(preview=preview_restart, preview_view=standby_plan, previewed=None, review=review_restart)
     _add_settle_option(restarting, f", and {ROLLING_SETTLE:g} with --rolling")
     _add_rolling_options(restarting)
     _add_settle_option(_add_action(commands, "reload"))

@@ -47,8 +47,8 @@ class ActionReport(Struct, frozen=True):
     """The services that ended soon after systemd had reported success."""
     errors: Mapping[str, Sequence[str]] = {}
     """The errors that the other services have logged meanwhile."""
-    planned: HeadServices = field(default_factory=HeadServices)
-    """The services as the plan of a restart on all heads has found them."""
+    before: HeadServices = field(default_factory=HeadServices)
+    """The services as a restart on all heads has found them."""
 
     @property
     def steps(self) -> list[tuple[ServiceResult, ActionResult]]:
@@ -57,5 +57,10 @@ class ActionReport(Struct, frozen=True):
 
     @property
     def selected_results(self) -> set[ActionStatus]:
-        """The results of the actions, without those of the services that a pattern leaves out."""
+        """The results of the actions, without those of the services that are left out."""
         return {step.result for service, step in self.steps if not service.left_out}
+
+    @property
+    def has_selected_nothing(self) -> bool:
+        """Whether the patterns leave out every service, on a head that is no standby."""
+        return not self.selected_results and not self.before.standbys

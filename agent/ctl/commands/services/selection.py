@@ -9,25 +9,35 @@ from msgspec import Struct
 from agent.base.host.names import ETCD_UNIT
 from agent.base.text.advice import Message
 from agent.base.text.remote_advice import direct_to_head
-from agent.base.text.service_names import is_pattern, short_name
+from agent.base.text.service_names import is_pattern
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_lookup import UnknownServiceError, get_services
 from agent.ctl.display.errors import CliError
 from agent.services.actions.patterns import OWN_UNITS, is_stopped
-from agent.services.wire import Service
+from agent.services.wire import Service, ServiceDetails
+
+_DISABLED_STATES = ("disabled", "linked", "linked-runtime", "masked", "masked-runtime")
+"""The states of a unit file for which `systemctl is-enabled` fails. A static unit, for example, cannot be disabled."""
 
 
 class HeadServices(Struct, frozen=True):
     """What the names on the command line mean on one head."""
 
-    names: list[str] = []
-    """The names and patterns that mean a service of this head."""
+    matches: Mapping[str, Sequence[str]] = {}
+    """The names and patterns that mean a service of this head, each with these services."""
     unknown: Mapping[str, Message] = {}
     """The other names, each with its error."""
     before: Mapping[str, Service] = {}
     """The services before the restart, by name."""
     named: Mapping[str, Service] = {}
     """The service of each name that is no pattern."""
+    standbys: Sequence[str] = ()
+    """The services that a restart on all heads skips, because they are stopped and disabled."""
+
+    @property
+    def names(self) -> list[str]:
+        """The names and patterns that mean a service of this head."""
+        return list(self.matches)
 
     @property
     def is_serving(self) -> bool:
@@ -41,26 +51,22 @@ class HeadServices(Struct, frozen=True):
 
     @property
     def selected(self) -> list[str]:
-        """The services that the agent will restart, if their states stay as they are."""
+        """The services that will be restarted, if their states stay as they are."""
         named = {service.name for service in self.named.values()}
-        return [name for name, service in self.before.items() if name in named or not _is_left_out(service)]
+        wanted = [name for name, service in self.before.items() if name in named or not _is_left_out(service)]
+        return [name for name in wanted if name not in self.standbys]
 
     @property
-    def standbys(self) -> list[str]:
-        """The services that the restart will start, although they are stopped and not enabled."""
-        return [name for name in self.selected if _is_standby(self.before[name])]
-
-    @property
-    def as_patterns(self) -> list[str]:
-        """The names in a form that means the same services, and skips the stopped ones."""
+    def names_to_restart(self) -> list[str]:
+        """The names and patterns for a request that restarts no standby."""
         words = []
-        for name in (*self.names, *self.unknown):
-            service = self.named.get(name)
-            if is_pattern(name) or (service and service.unit in OWN_UNITS):
+        for name, matches in self.matches.items():
+            standbys = [self.before[match] for match in matches if match in self.standbys]
+            agent_skips_all = is_pattern(name) and all(map(_is_left_out, standbys))
+            if not standbys or agent_skips_all:
                 words.append(name)
             else:
-                primary = service.name if service else short_name(name)  # A pattern matches no alias.
-                words.append(f"{primary[:-1]}[{primary[-1:]}]")
+                words += [match for match in matches if match in self.selected]
         return words
 
 
@@ -69,28 +75,39 @@ def _is_left_out(service: Service) -> bool:
     return service.unit in OWN_UNITS or is_stopped(service.active_state, service.type, stop_requested=stop_requested)
 
 
-def _is_standby(service: Service) -> bool:
-    is_enabled = service.should_run or service.enabled in ("enabled", "enabled-runtime")
-    return service.state == "stopped" and not is_enabled and service.unit not in OWN_UNITS
+def _is_standby(details: ServiceDetails) -> bool:
+    """Return whether a service does not run, and neither a boot nor a socket, timer or path is meant to start it."""
+    service = details.service
+    if service.enabled not in _DISABLED_STATES or service.unit in OWN_UNITS:
+        return False
+    has_failed_trigger = service.state == "failed" and service.active_state == "inactive"
+    if details.triggers or has_failed_trigger:
+        return False
+    return service.active_state in ("inactive", "failed", "deactivating") and not service.starting
 
 
 def find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
     """Look the names up on one head. Raises CliError if the state of a service is not known."""
+    matches = {}
     unknown = {}
     before = {}
     named = {}
+    standbys = []
     for name in names:
         try:
-            found = get_services(agent, [name], "restart")
+            found = [details.decode() for details in get_services(agent, [name], "restart")]
         except UnknownServiceError as err:
             unknown[name] = direct_to_head(err.message, agent.head)
             continue
+        matches[name] = [details.service.name for details in found]
         for details in found:
-            service = details.decode().service
+            service = details.service
+            if _is_standby(details) and service.name not in standbys:
+                standbys.append(service.name)
             before[service.name] = service
             if not is_pattern(name):
                 named[name] = service
     for service in before.values():
         if service.state == "unknown":
             raise CliError(Message("{}: {}", service.name, service.explanation))
-    return HeadServices([name for name in names if name not in unknown], unknown, before, named)
+    return HeadServices(matches, unknown, before, named, standbys)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 import signal
 import threading
 from collections import defaultdict
@@ -14,7 +13,6 @@ import pytest
 from msgspec import to_builtins
 
 from agent.base.text import advice
-from agent.base.text.service_names import find_units, is_pattern
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.client.service_decoding import to_details
 from agent.ctl.commands.services.rolling.readiness import check_restart
@@ -357,7 +355,7 @@ def test_the_voters_are_checked_before_each_head(cluster: Cluster) -> None:
 
 
 def test_a_service_that_ends_while_it_settles_stops_the_restart(cluster: Cluster) -> None:
-    running = [ok(details())] * (len(cluster.heads) + 1)  # The plan, and the first look after the restart.
+    running = [ok(details())] * (len(cluster.heads) + 2)  # The plan, and the looks before and after the restart.
     cluster.overrides = {"GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT)))}
     done = cluster.restart("dns", "--yes")
     assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
@@ -366,7 +364,7 @@ def test_a_service_that_ends_while_it_settles_stops_the_restart(cluster: Cluster
 @pytest.mark.release
 def test_a_service_settles_anew_after_a_failed_health_check(cluster: Cluster) -> None:
     """Three looks take longer than --settle, so only a new start of that time leads to the fourth."""
-    running = [ok(details())] * (len(cluster.heads) + 3)
+    running = [ok(details())] * (len(cluster.heads) + 4)
     checks = [ok(CheckAttempt(has_check=True, error=error)) for error in (None, "refused", None)]
     cluster.overrides = {
         "GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT))),
@@ -492,28 +490,100 @@ def test_survivors_of_a_restart_are_only_a_note(cluster: Cluster, where: list[st
 
 @pytest.mark.parametrize("where", ON_ALL_HEADS)
 @pytest.mark.parametrize("name", ["dns", "alias"])
-def test_the_plan_names_a_standby_and_the_command_that_skips_it(cluster: Cluster, where: list[str], name: str) -> None:
-    cluster.before = {TWO: STANDBY, THREE: ok(details(**STOPPED_UNIT))}
+def test_a_standby_is_skipped_and_named_in_the_plan_and_the_result(
+    cluster: Cluster, where: list[str], name: str
+) -> None:
+    cluster.before = {TWO: STANDBY}
     cluster.overrides["GET /head/service/alias"] = cluster.answers()["GET /head/service/dns"]
-    cluster.overrides["GET /head/service/agent"] = ok(details(name=SERVICE_UNIT))
-    lines = restart_with(cluster, name, "agent", *where).stderr.splitlines()
-    (note,) = [line for line in lines if "not enabled" in line]
-    assert ("rack-b" in note, cluster.restarted) == (True, [])
-    (advice,) = [line for line in lines if "cw-headctl --all-heads" in line]
-    *options, pattern, own_unit = shlex.split(advice.rpartition("services restart")[2])
-    units = {unit: unit for unit in ("dns.service", "dns6.service")}
-    assert (is_pattern(pattern), find_units(pattern, units)) == (True, ["dns.service"])
-    assert (options, own_unit) == (where[1:], "agent")
+    done = restart_with(cluster, name, "--yes", *where)
+    assert (done.returncode, cluster.restarted) == (ExitStatus.OK, [ONE, THREE])
+    for output in (done.stderr, done.stdout):
+        (line,) = [line for line in output.splitlines() if "stopped and disabled" in line]
+        assert "rack-b" in line
+        assert "skip" in line
+    assert "Nothing was done" not in done.stdout
 
 
 @pytest.mark.parametrize("where", ON_ALL_HEADS)
-@pytest.mark.parametrize("result", ["done", "skipped", "failed"])
-def test_the_result_names_a_standby_that_was_started(cluster: Cluster, where: list[str], result: str) -> None:
-    cluster.before[TWO] = STANDBY
-    cluster.results[TWO] = result
+def test_the_json_has_a_skipped_standby(cluster: Cluster, where: list[str]) -> None:
+    cluster.before = {TWO: STANDBY}
+    entry = json.loads(restart_with(cluster, "dns", "--yes", "--json", *where).stdout)[TWO]
+    (row,) = entry["data"]
+    assert (entry["ok"], entry["changed"], row["left_out"]) == (True, False, True)
+    assert row["actions"][0]["result"] == "skipped"
+
+
+@pytest.mark.parametrize("where", [[], ["--head", TWO]])
+def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[str]) -> None:
+    cluster.before = dict.fromkeys(cluster.heads, STANDBY)
+    assert restart_with(cluster, "dns", *where).returncode == ExitStatus.OK
+    assert len(cluster.restarted) == 1
+
+
+@pytest.mark.parametrize(
+    ("shown", "is_skipped"),
+    [
+        (details(**FAILED_UNIT, file_state="disabled"), True),
+        (details(**STOPPED_UNIT, file_state="linked"), True),
+        (details(**STOPPED_UNIT, file_state="masked", load_state="masked"), True),
+        (details(**STOPPED_UNIT, file_state="generated", is_init_script=True), True),
+        (details(active_state="deactivating", file_state="disabled"), True),
+        (details(file_state="disabled"), False),
+        (details(**STOPPED_UNIT), False),
+        (details(**STOPPED_UNIT, file_state="static"), False),
+        (details(**STOPPED_UNIT, file_state="disabled", job_id=1), False),
+        (details(**STOPPED_UNIT, file_state="disabled", name=ETCD_UNIT), False),
+        (details(**STOPPED_UNIT, file_state="disabled") | {"triggers": ["dns.socket"]}, False),
+        (service_details(details(**STOPPED_UNIT, file_state="disabled")["service"] | {"state": "failed"}), False),
+    ],
+    ids=[
+        *("failed", "linked", "masked", "init script", "stopping"),
+        *("running", "enabled", "static", "starting", "own etcd", "socket", "failed socket"),
+    ],
+)
+def test_a_standby_is_disabled_and_does_not_run(cluster: Cluster, shown: dict[str, Any], *, is_skipped: bool) -> None:
+    cluster.before[TWO] = ok(shown)
+    restart_with(cluster, "dns", "--yes", "--all-heads")
+    assert (TWO not in cluster.restarted) is is_skipped
+
+
+@pytest.mark.parametrize("where", ON_ALL_HEADS)
+@pytest.mark.parametrize(
+    ("names", "fields", "requested", "status"),
+    [
+        (["dns", "dhcp"], STOPPED_UNIT, ["dns"], ExitStatus.DEGRADED),
+        (["d*"], STOPPED_UNIT, ["d*"], ExitStatus.OK),
+        (["d*"], FAILED_UNIT, ["dns"], ExitStatus.OK),
+        (["dhcp"], STOPPED_UNIT, None, ExitStatus.DEGRADED),
+    ],
+)
+def test_only_the_standby_among_several_services_is_skipped(cluster: Cluster, where, names, fields, requested, status):
+    dhcp = service("dhcp", **fields, file_state="disabled")
+    cluster.overrides["GET /head/service/dhcp"] = ok(service_details(dhcp))
+    cluster.overrides["GET /head/services"] = ok([details()["service"], dhcp])
+    with scripted(cluster.directory, cluster.answers()) as agent:
+        done = ctl(agent.socket, "services", "restart", *names, "--settle", "0", "--yes", *where)
+    sent = [request.body["services"] for request in agent.requests if request.route == "POST /head/services"]
+    assert sent == ([requested] * 3 if requested else [])
+    assert done.returncode == status
+    assert ("No head has restarted dhcp" in done.stdout) is (status is ExitStatus.DEGRADED)
+
+
+@pytest.mark.parametrize("where", ON_ALL_HEADS)
+@pytest.mark.parametrize("states", [(ok(details()), STANDBY), (STANDBY, ok(details()))], ids=["stopped", "started"])
+def test_a_standby_is_skipped_if_a_failover_follows_the_plan(cluster: Cluster, where: list[str], states) -> None:
+    on_two = in_turn(*states)
+    cluster.overrides["GET /head/service/dns"] = lambda request: (
+        on_two(request) if request.head == TWO else ok(details())
+    )
     done = restart_with(cluster, "dns", "--yes", *where)
-    assert (f"cw-headctl --head {TWO} services stop dns" in done.stderr) is (result == "done")
-    assert "not enabled" not in done.stdout
+    assert (done.returncode, cluster.restarted) == (ExitStatus.OK, [ONE, THREE])
+
+
+def test_a_head_that_does_not_show_its_service_is_not_restarted(cluster: Cluster) -> None:
+    cluster.before[TWO] = refused(503, "no answer", "unreachable")
+    done = restart_with(cluster, "dns", "--yes", "--all-heads")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.DEGRADED, [ONE, THREE])
 
 
 @pytest.mark.parametrize(
@@ -532,4 +602,3 @@ def test_the_plan_announces_no_restart_that_a_pattern_skips(cluster: Cluster, na
     shown = cluster.restart(*names, "--yes", "--settle", "0").stderr
     assert ["rack-b", plan] in [line.split()[:2] for line in shown.splitlines()]
     assert ("rack-b: restarting" in shown) is (plan == "restart")
-    assert "not enabled" not in shown

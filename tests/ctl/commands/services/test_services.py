@@ -179,6 +179,7 @@ def logging_errors(action: str) -> Answers:
         "GET /heads": heads_answer(THREE_HEADS),
         "GET /head/services": ok([service("dns")]),
         "POST /head/services": ok([acted(service("dns"), action, began="then")]),
+        "GET /head/service/dns": ok(service_details(service("dns"))),
         "GET /head/service/dns?errors_since=then": ok(service_details(service("dns")) | {"errors": ["bad address"]}),
     }
 

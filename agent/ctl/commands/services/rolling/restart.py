@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from agent.base.text.advice import Message
-from agent.ctl.client.api import request
 from agent.ctl.client.service_decoding import to_results
 from agent.ctl.client.voter_wait import wait_for_other_voters
 from agent.ctl.commands.services.logged_errors import request_errors
@@ -11,11 +10,12 @@ from agent.ctl.commands.services.rolling import views
 from agent.ctl.commands.services.rolling.plan import plan_restart
 from agent.ctl.commands.services.rolling.readiness import ReadinessWatch
 from agent.ctl.commands.services.rolling.results import HeadPlan, HeadRestart, RestartState, RollingPlan, RollingRestart
+from agent.ctl.commands.services.standbys import restart_except_standbys
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus, degraded_if
 from agent.ctl.display.output import eprint, print_error
 from agent.ctl.display.result import Result
-from agent.services.wire import CHANGE_SERVICES, Service, ServiceResult, ServicesRequest
+from agent.services.wire import Service, ServiceResult
 
 DEFAULT_WAIT = 120.0
 """Seconds. It is longer than the default `start_period` of a health check."""
@@ -54,8 +54,8 @@ class _Restarter:
         waiting = self._progress.select(RestartState.UNTOUCHED)
         while waiting and not self._progress.first_failed:
             head = waiting.pop(0)
-            if head.plan.services.selected:  # Otherwise its agent only confirms that it skips them.
-                eprint(f"{head.plan.label}: restarting {', '.join(head.plan.services.names)}")
+            if head.plan.services.selected:  # Otherwise its turn only confirms that it skips them.
+                eprint(f"{head.plan.label}: restarting {', '.join(head.plan.services.names_to_restart)}")
             try:
                 self._restart(head)
                 if head.state is not RestartState.FAILED:
@@ -101,11 +101,11 @@ class _Restarter:
         plan = head.plan
         if plan.services.includes_etcd:  # The other voters must keep the quorum meanwhile.
             wait_for_other_voters(self._agent, self._timeout, plan.uid, had_quorum=self._had_quorum)
-        body = ServicesRequest("restart", plan.services.names)
-        reply = request(plan.agent, CHANGE_SERVICES, body, doing="restart", partial=(502, 504))
-        results = to_results(reply.raw_data)
+        answer = restart_except_standbys(plan.agent, plan.services.names, plan.services, "restart")
+        results = to_results(answer.raw_results)
+        head.services = answer.services
         head.results = results
-        head.raw_results = reply.raw_data
+        head.raw_results = answer.raw_results
         head.changed = any(service.changed for service in results)
         return results
 
@@ -143,7 +143,7 @@ def _decide_status(outcome: RollingRestart) -> ExitStatus:
     if outcome.first_failed:
         return ExitStatus.FAILED
     needs_attention = any(head.plan.needs_attention for head in outcome.heads)
-    return degraded_if(needs_attention or not outcome.select(RestartState.READY))
+    return degraded_if(needs_attention or outcome.unrestarted or not outcome.select(RestartState.READY))
 
 
 def _to_json(head: HeadRestart) -> dict[str, object]:

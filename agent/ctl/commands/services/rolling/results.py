@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from agent.base.text.advice import Text
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.services.selection import HeadServices
+from agent.ctl.commands.services.standbys import find_unrestarted
 from agent.services.wire import ServiceResult
 
 
@@ -60,6 +61,8 @@ class HeadRestart(Struct):
     plan: HeadPlan
     state: RestartState = RestartState.UNTOUCHED
     detail: Text = ""
+    services: HeadServices = field(default_factory=HeadServices)
+    """The services at its turn."""
     results: Sequence[ServiceResult] = ()
     raw_results: Sequence[object] = ()
     """The data of POST /head/services, for --json."""
@@ -95,3 +98,8 @@ class RollingRestart(Struct, frozen=True):
     def first_failed(self) -> HeadRestart | None:
         """The head because of which the restart stops."""
         return next(iter(self.select(RestartState.FAILED)), None)
+
+    @property
+    def unrestarted(self) -> list[str]:
+        """The names and patterns that mean a standby, and that no head has restarted."""
+        return find_unrestarted((head.services, head.results) for head in self.heads)

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Message
 from agent.base.text.remote_advice import direct_to_head
-from agent.ctl.commands.services.action_views import advise_logs, logged_errors, restart_notes, standby_plan
+from agent.ctl.commands.services.action_views import advise_logs, describe_survivors, logged_errors
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.commands.services.selection import HeadServices
+from agent.ctl.commands.services.standbys import describe_standby, describe_unrestarted
 from agent.ctl.display.blocks import Block, Diagnostic, Prose, Table, Verbatim
 from agent.services.journal.no_cause import NO_CAUSE
 
@@ -23,15 +24,17 @@ def rolling_plan(plan: RollingPlan) -> Iterator[Block]:
             rows.append((head.label, "restart" if head.services.selected else "skip", _describe_states(head.services)))
     yield Table(("head", "plan", Prose("now")), rows)
     yield "One head at a time, in this order. The restart stops at the first failure."
-    yield from standby_plan({head.label: head.services for head in plan.heads}, "--rolling")
 
 
 def _describe_states(services: HeadServices) -> str:
     selected = services.selected
     states = []
     for name, service in services.before.items():
-        remark = "" if name in selected else " (the pattern skips it)"
-        states.append(f"{name} is {service.state}{remark}")
+        if name in services.standbys:
+            states.append(f"{name} is {describe_standby(service)} (skipped)")
+        else:
+            remark = "" if name in selected else " (the pattern skips it)"
+            states.append(f"{name} is {service.state}{remark}")
     return ", ".join(states)
 
 
@@ -44,10 +47,11 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
     yield Table(("head", "result", Prose("detail")), rows)
     for head in outcome.heads:
         yield from logged_errors(head.errors, "restart", f" on {head.plan.label}")
-        for note in restart_notes(head.results, head.plan.services, "--rolling"):
+        for note in describe_survivors(head.results):
             yield Diagnostic(Message("{}: {}", head.plan.label, direct_to_head(note, head.plan.agent.head)))
     failed = outcome.first_failed
     if failed is None:
+        yield from describe_unrestarted(outcome.unrestarted)
         return
     line = f"Stopped at {failed.plan.label}."
     if untouched := outcome.select(RestartState.UNTOUCHED):
