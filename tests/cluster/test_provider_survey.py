@@ -156,11 +156,12 @@ async def test_a_head_that_shuts_down_serves_no_boot_set(tmp_path):
 async def test_a_head_in_maintenance_counts_while_it_runs_and_is_named(tmp_path):
     async with connected_heads(tmp_path, 2) as (one, two):
         await wait_until_up(one, two)
+        await one.know(two, description="spare")
         await one.data("PUT", f"/head/{two.uid}/maintenance", {"duration": "1h"})
         assert (await one.data("GET", "/head/self/ok-to-stop"))["in_maintenance"] == [two.uid]
         assert (await one.data("GET", f"/head/{two.uid}/ok-to-stop"))["in_maintenance"] == []
         done = await one.ctl("heads", "ok-to-stop")
         assert done.returncode == 0
-        assert "is in maintenance" in done.stdout
+        assert "spare is in maintenance" in done.stdout
         two.units.shuts_down = True
         assert (await one.data("GET", "/head/self/ok-to-stop"))["in_maintenance"] == []

@@ -180,8 +180,8 @@ def _explain_empty_list(listed: DownList, unknown: Message) -> Line:
     return Message("No answer from {}. {}", unknown, undecided)
 
 
-def stop_check(check: StopCheck) -> Iterator[Block]:
-    """Render whether a head may be stopped, and the files that only it has."""
+def stop_check(check: StopCheck, in_maintenance: Sequence[str]) -> Iterator[Block]:
+    """Render whether a head may be stopped, and the files that only it has. `in_maintenance` are names of heads."""
     reason = Message.from_steps(check.steps or (), check.reason)
     if check.ok:
         yield Message("{} may be stopped: {}.", head(check.uid), reason)
@@ -189,8 +189,8 @@ def stop_check(check: StopCheck) -> Iterator[Block]:
         if not reason.commands:
             reason = Message("{}. To see why: {}", reason, ctl("status"))
         yield Message("{} must keep running: {}", head(check.uid), reason)
-    for uid in check.in_maintenance:
-        yield Message("{} is in maintenance, and counts because it still runs.", head(uid))
+    for name in in_maintenance:
+        yield Message("{} is in maintenance, and counts because it still runs.", name)
     yield from describe_sole_files({check.uid: check.sole_files})
 
 
