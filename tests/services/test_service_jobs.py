@@ -431,27 +431,17 @@ async def test_a_request_during_a_slow_restart_runs_after_it(machine, later, met
         assert machine.systemd.calls.count(method) == calls + 1
 
 
-async def test_a_start_after_a_stop_that_has_replaced_a_restart_runs(machine):
-    await run_slow_service(machine)
-    async with machine.agent():
-        await hang_in_restart(machine, "restart")
-        stop = await machine.ask("stop", SLOW)
-        start = await machine.ask("start", SLOW)
-        assert await results_of(stop) == "done"
-        machine.systemd.may_finish_start.set()
-        assert await results_of(start) == "done"
-
-
-async def test_a_stop_lets_a_running_reload_finish(machine):
+async def test_a_stop_lets_a_running_reload_finish_and_withdraws_no_later_start(machine):
     await run_slow_service(machine)
     machine.systemd.may_finish_reload.clear()
     async with machine.agent():
-        reload = await machine.ask("reload", SLOW)
-        stop = await machine.ask("stop", SLOW)
+        clients = [await machine.ask(action, SLOW) for action in ("reload", "stop", "start")]
         await machine.called("ReloadUnit")
         await (await machine.ask("disable,start", TWO))  # This takes longer than the way to a job.
+        machine.systemd.may_finish_start.set()
         machine.systemd.may_finish_reload.set()
-        assert await results_of(reload) == await results_of(stop) == "done"
+        assert [await results_of(client) for client in clients] == ["done"] * 3
+        await machine.reaches(SLOW, "active")
 
 
 async def uphold_one(machine, upholder):
