@@ -55,6 +55,8 @@ log = structlog.get_logger()
 
 _INTERVAL = 30.0
 """Seconds between two runs of the restart policy without an event, and between two polls for frozen units."""
+_SHUTDOWN_QUERY_TIMEOUT = 2.0
+"""Seconds. The head that asks waits 3 s for its whole answer."""
 
 
 class Supervisor:
@@ -127,7 +129,7 @@ class Supervisor:
             self.table,
             self.states,
             self.restarter,
-            self._request_runner.is_busy,
+            self._request_runner.locks.is_busy,
         )
         self._table_json = b""
         self._table_json_revision = -1
@@ -271,6 +273,13 @@ class Supervisor:
         await self.refresh_freezer_states(lambda known: known.name == unit)
         return await self._manager.read_details(unit)
 
+    async def is_shutting_down(self) -> bool:
+        """Ask systemd whether the machine shuts down or reboots. False if it does not answer soon."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SHUTDOWN_QUERY_TIMEOUT):
+                return not self.table.silence and await self._manager.is_shutting_down()
+        return False
+
     async def refresh_freezer_states(self, is_wanted: Callable[[Unit], bool]) -> None:
         """Ask systemd whether some of the active units are frozen."""
         if names := [unit.name for unit in self.units if unit.active_state == "active" and is_wanted(unit)]:
@@ -303,7 +312,7 @@ class Supervisor:
     async def _restart(self, name: str, cause: str) -> None:
         """Restart a unit, if the policy still decides so after other requests for the unit have ended."""
         try:
-            async with self._request_runner.lock(name):
+            async with self._request_runner.locks.lock(name):
                 unit = self._units.get(name)
                 if unit is None:
                     return

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import TypedDict
 
 from msgspec import Struct
 
@@ -90,6 +91,12 @@ class Service(Struct, frozen=True):
         return next(iter(Message.from_steps(self.command_steps, self.command or "").commands), None)
 
 
+class ServicesMeta(TypedDict, total=False):
+    """`shutting_down` is true while the machine shuts down or reboots. Only another head's agent gets it."""
+
+    shutting_down: bool
+
+
 class ActionStatus(OpenEnum):
     """The result of an action."""
 
@@ -141,7 +148,7 @@ class ServiceResult(Struct, frozen=True):
     changed: bool = False
     """One of the actions changed something."""
     left_out: bool = False
-    """A pattern matches the service, but does not select it. That is no fault."""
+    """A pattern matches the service, but does not select it. That is no fault. cw-headctl sets it for a standby."""
     state: ServiceState = ServiceState.STOPPED
     reason: str = ""
     command: str | None = None
@@ -216,7 +223,7 @@ class CheckAttempt(Struct, frozen=True):
 
 CHECK_SERVICE = Endpoint("POST", "/head/service/{name}/check", CheckAttempt)
 READ_JOURNAL = Endpoint("GET", "/head/services/journal")
-LIST_SERVICES = Endpoint("GET", "/head/services", list[Service])
+LIST_SERVICES = Endpoint("GET", "/head/services", list[Service], meta=ServicesMeta)
 FOLLOW_SERVICES = Endpoint("GET", "/head/services/events")
 CHANGE_SERVICES = Endpoint("POST", "/head/services", list[ServiceResult], body=ServicesRequest)
 SHOW_SERVICE = Endpoint("GET", "/head/service/{name}", ServiceDetails)
