@@ -45,14 +45,19 @@ class JwtVerifier:
 
     def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
         """Return the claims of a valid token. Raises Unauthorized."""
-        if len(token) > MAX_TOKEN_BYTES:
-            raise Unauthorized(f"the token is longer than {MAX_TOKEN_BYTES} bytes")
-        if not token.isascii():
-            raise Unauthorized("the token is not complete: copy it again")
-        ssh_public = issuer_key(_read_issuer(token), members)
-        claims = _verify_signature(token, ssh_public, members.cluster)
+        claims = read_signed_claims(token, members)
         check_validity(claims, members, now)
         return claims
+
+
+def read_signed_claims(token: str, members: ClusterMembers) -> Claims:
+    """Return the claims that a head has signed for this cluster, even if they have ended. Raises Unauthorized."""
+    if len(token) > MAX_TOKEN_BYTES:
+        raise Unauthorized(f"the token is longer than {MAX_TOKEN_BYTES} bytes")
+    if not token.isascii():
+        raise Unauthorized("the token is not complete: copy it again")
+    ssh_public = issuer_key(_read_issuer(token), members)
+    return _verify_signature(token, ssh_public, members.cluster)
 
 
 def _read_issuer(token: str) -> object:

@@ -9,12 +9,13 @@ from datetime import timedelta
 import structlog
 
 from agent.base.api.wire import Changed
+from agent.base.errors import NotFound
 from agent.base.text.formatting import rfc3339
 from agent.config.values import duration
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenStore
-from agent.tokens.token_id import read_token_id
-from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, Token, TokenRecord
+from agent.tokens.token_id import may_be_token, read_token_id
+from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, REVOKE_WHOLE_TOKEN, Token, TokenRecord
 from agent.web.request.audit import Audit
 from agent.web.request.context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.request.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
@@ -25,6 +26,7 @@ log = structlog.get_logger()
 LIFESPAN = duration(60, 366 * 86400)
 MAX_JOIN_LIFESPAN = timedelta(hours=12)
 """The longest lifespan of a token that adds a head."""
+_REVOKE_AUDIT = Audit("revoke", "revoked", "<the token {token_id}|a token>")
 
 
 @Route(MAKE_TOKEN, RouteAccess.ROOT, status=201, audit=Audit("make", "made", "a token"))
@@ -63,12 +65,34 @@ async def list_tokens(request: RequestContext, token_store: TokenStore) -> Resul
     return Result(await token_store.all(), meta={"unlisted_until": until} if until else {})
 
 
-@Route(REVOKE_TOKEN, RouteAccess.ROOT, audit=Audit("revoke", "revoked", "<the token {token_id}|a token>"))
+@Route(REVOKE_TOKEN, RouteAccess.ROOT, audit=_REVOKE_AUDIT)
 async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result[TokenRecord]:
     """Revoke a token on all heads."""
-    token_id = read_token_id(request.path_param("id"))
+    given = request.path_param("id")
+    if may_be_token(given):
+        return await _revoke_whole(request, token_store, given)
+    return await _revoke(request, token_store, given)
+
+
+@Route(REVOKE_WHOLE_TOKEN, RouteAccess.ROOT, audit=_REVOKE_AUDIT)
+async def revoke_whole_token(request: RequestContext, token_store: TokenStore) -> Result[TokenRecord]:
+    """Revoke the token in the body on all heads, even if it is not listed."""
+    body = await request.body_as(REVOKE_WHOLE_TOKEN.body)
+    return await _revoke_whole(request, token_store, body.token)
+
+
+async def _revoke_whole(request: RequestContext, token_store: TokenStore, token: str) -> Result[TokenRecord]:
+    token_id = read_token_id(token)
+    if token_id is None:
+        raise NotFound("that is neither an id nor a whole token: copy it again. Nothing was revoked")
+    return await _revoke(request, token_store, token_id, token.strip())
+
+
+async def _revoke(
+    request: RequestContext, token_store: TokenStore, token_id: str, token: str | None = None
+) -> Result[TokenRecord]:
     request.audit_fields["token_id"] = token_id
-    revoked, changed = await token_store.revoke(token_id)
+    revoked, changed = await token_store.revoke(token_id, token)
     request.record_outcome(changed=changed)
     if changed:
         log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
@@ -88,4 +112,9 @@ def _parse_permissions(names: Sequence[str]) -> list[str]:
 
 def routes(token_maker: JwtMaker, token_store: TokenStore) -> list[Route]:
     """Return the routes of the tokens."""
-    return [make_token.bind(token_maker, token_store), list_tokens.bind(token_store), revoke_token.bind(token_store)]
+    return [
+        make_token.bind(token_maker, token_store),
+        list_tokens.bind(token_store),
+        revoke_token.bind(token_store),
+        revoke_whole_token.bind(token_store),
+    ]

@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.base.clock import Clock
-from agent.base.errors import NotFound, PreconditionFailed, Unavailable
+from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unauthorized, Unavailable
 from agent.base.text.advice import Message, ctl
 from agent.base.text.formatting import rfc3339
 from agent.peers.head_registry import HeadRegistry
@@ -18,6 +18,7 @@ from agent.peers.membership_state import MembershipState
 from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
+from agent.tokens.jwt import read_signed_claims
 from agent.tokens.token_id import TOKEN_ID
 from agent.tokens.wire import TokenRecord
 from agent.web.request.token_claims import JOIN_PERMISSION, Claims, is_premature
@@ -54,9 +55,7 @@ class TokenStore:
             raise Unavailable(problem, code="removed")
         if self._registry.state is MembershipState.LEAVING:  # Its tokens are already revoked.
             raise Unavailable("cannot make a token: this head is leaving its cluster. Try again later", code="changing")
-        permissions = tuple(sorted(claims.permissions))
-        issued = rfc3339(claims.issued) if claims.issued else None
-        record = TokenRecord(claims.subject, permissions, claims.issuer, rfc3339(claims.expires), issued=issued)
+        record = _build_record(claims)
         now = rfc3339(self._clock.now())
 
         async def attempt() -> None:
@@ -108,34 +107,54 @@ class TokenStore:
             if not record.body.get("revoked")
         ][:_MAX_REVOCATIONS]
 
-    async def revoke(self, token_id: str) -> tuple[TokenRecord, bool]:
+    async def revoke(self, token_id: str, token: str | None = None) -> tuple[TokenRecord, bool]:
         """Revoke a token on all heads. Returns it, and False if it was revoked before.
 
+        With the whole `token` that has this id, it needs no record: a snapshot may be older than the token.
         Raises NotFound, and Conflict if this head was evicted.
         """
 
         async def attempt() -> tuple[TokenRecord, bool]:
             record = await self._store.get(Kind.TOKEN, token_id)
-            if record is None and (end := self.unlisted_until) and TOKEN_ID.fullmatch(token_id):
-                record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(TokenRecord("", (), "", end)))
             if record is None:
-                raise NotFound(
-                    Message(
-                        "no token has the id {}. To list the tokens, run: {}", repr(token_id[:40]), ctl("token", "ls")
-                    )
-                )
-            await self._registry.commit_as_member("revoke the token", _build_revocation(record))
+                unlisted = self._describe_unlisted(token_id, token)
+                record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(unlisted))
+            try:
+                await self._registry.commit_as_member("revoke the token", _build_revocation(record))
+            except Conflict as err:
+                if err.code == "exists":
+                    raise PreconditionFailed("another head wrote the token's record at the same time") from err
+                raise
             return msgspec.convert({**record.body, "revoked": True}, TokenRecord), not record.body.get("revoked")
 
         revoked = await retry_on_stale_revision(attempt)
         await self._registry.load()
         return revoked
 
+    def _describe_unlisted(self, token_id: str, token: str | None) -> TokenRecord:
+        """Return a record for a token that has none. Raises NotFound unless such a token can be valid."""
+        if token is not None:
+            try:
+                return _build_record(read_signed_claims(token, self._registry.members))
+            except Unauthorized as err:
+                raise NotFound(Message("it is not listed, and {}. Nothing was revoked", err)) from err
+        if (end := self.unlisted_until) and TOKEN_ID.fullmatch(token_id):
+            return TokenRecord("", (), "", end)
+        raise NotFound(
+            Message("no token has the id {}. To list the tokens, run: {}", repr(token_id[:40]), ctl("token", "ls"))
+        )
+
 
 def log_ended(tokens: Mapping[str, TokenRecord]) -> None:
     """Log each token that has ended with the membership of its issuer."""
     for token_id, token in tokens.items():
         log.info("Token revoked", token_id=token_id, subject=token.subject, head_uid=token.issuer, audit=1)
+
+
+def _build_record(claims: Claims) -> TokenRecord:
+    permissions = tuple(sorted(claims.permissions))
+    issued = rfc3339(claims.issued) if claims.issued else None
+    return TokenRecord(claims.subject, permissions, claims.issuer, rfc3339(claims.expires), issued=issued)
 
 
 def _read_token(record: Record, now: datetime) -> TokenRecord:

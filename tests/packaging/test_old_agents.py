@@ -27,6 +27,7 @@ heads maintenance self --end
 files missing
 files references used.iso
 token ls
+token revoke $(cw-headctl token --lifespan 1h --permissions HeadsRead)
 database remove-backup $(cw-headctl database backup) --yes --force
 database restore $(cw-headctl database backup) --dry-run
 heads ok-to-stop

@@ -8,7 +8,6 @@ from functools import partial
 from agent.ctl.commands.shared.declaration import add_command, add_subcommands, set_command
 from agent.ctl.commands.token.issued import list_tokens, revoke_token
 from agent.ctl.commands.token.make import make_token
-from agent.tokens.token_id import read_token_id
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -23,9 +22,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_command(commands, "ls", list_tokens, "List the tokens that have not expired", scope="this head")
     summary = "Revoke a token: all heads refuse it from now on"
     revoke = add_command(commands, "revoke", revoke_token, summary, scope="this head", root=True)
-    revoke.add_argument(
-        "id", metavar="ID", type=read_token_id, help="an id as `cw-headctl token ls` lists it, or the token"
-    )
+    revoke.add_argument("id", metavar="ID", help="an id as `cw-headctl token ls` lists it, or the token")
 
 
 def _add_token_options(parser: ArgumentParser, permissions_dest: str) -> None:
