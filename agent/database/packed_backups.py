@@ -33,9 +33,9 @@ def describe_packed(path: str, content: bytes, verb: Literal["restore", "load"])
         return Message("it is a zip archive. Unpack it, and {} the {} in it: {}", verb, noun, command("unzip", path))
     kind = detect_kind(lambda offset, length: content[offset : offset + length])
     if kind == "tar":
-        return Message(
-            "it is a tar archive. Unpack it, and {} the {} in it: {}", verb, noun, command("tar", "-xvf", path)
-        )
+        # An entry `./` would otherwise set the mode and the owner of the working directory.
+        unpack = command("tar", "--no-overwrite-dir", "-xvf", path)
+        return Message("it is a tar archive. Unpack it, and {} the {} in it: {}", verb, noun, unpack)
     if kind not in COMPRESSED_KINDS:
         return None
     # Not the name without its suffix: the shell would overwrite a file that has it.

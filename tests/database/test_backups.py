@@ -360,7 +360,7 @@ async def test_backups_work_again_after_a_failed_restore(services: DatabaseServi
         (lzma.compress, "xz -dc copy"),
         (lambda content: b"\x28\xb5\x2f\xfd" + content, "zstd -dc copy"),
         (lambda content: b"PK\x03\x04" + content, "unzip copy"),
-        (lambda content: bytes(257) + b"ustar" + content, "tar -xvf copy"),
+        (lambda content: bytes(257) + b"ustar" + content, "tar --no-overwrite-dir -xvf copy"),
     ],
 )
 async def test_a_packed_backup_is_refused_with_the_command_that_unpacks_it(

@@ -54,15 +54,18 @@ def test_a_new_head_serves_the_backup_of_a_lost_one(fresh):
     lost = install(fresh())
     for name in ("kernel", "image"):
         lost.write(f"/root/{name}", name)
+    lost.run("chmod", "o+rx", "/srv/images")
     lost.write("/srv/images/site.ks", "reboot\n")
     lost.run("cw-headctl", "images", "add", "compute", "/root/image")
     lost.run("cw-headctl", "bootconfigs", "add", "compute", "--kernel", "/root/kernel", "--image", "compute")
-    follow(lost, "database backup", "cp ", "-cf")
+    follow(lost, "database backup", "cp ", "install -m", "-cf")
 
     new = install(fresh())
     for path in lost.path("/mnt/backup").iterdir():
         new.write(f"/mnt/backup/{path.name}", path.read_bytes())
+    permissions = new.run("getfacl", "/srv/images").stdout
     follow(new, "-xf", "database restore", "files verify")
+    assert new.run("getfacl", "/srv/images").stdout == permissions
 
     served = ("cat", f"{BOOT_DIRECTORY}/compute/kernel", f"{BOOT_DIRECTORY}/compute/image")
     wait_for(lambda: new.run(*served, check=False).stdout == "kernelimage", "the boot set", SECONDS)
