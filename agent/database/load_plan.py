@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import islice
 
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.errors import Conflict, FieldError, InvalidValue
@@ -21,6 +22,7 @@ from agent.files.objects.links import Target, pin_links
 from agent.images.references.use_marks import build_change_traces
 from agent.images.rollback.points import build_point
 from agent.images.validation.change_warnings import RelatedObjects, warn_about_change
+from agent.records.change_checks import check_objects_size, object_size
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema, summarize_faults
@@ -35,10 +37,34 @@ Change = tuple[Record | None, Record]
 """An object before and after a load."""
 
 
+class _EncodedObject(Struct, frozen=True, gc=False):
+    """A valid object whose body is JSON. Decoded, it can take 25 times the memory, so a wrong load never gets there."""
+
+    kind: Kind
+    uid: str
+    name: str | None
+    body: bytes
+
+    @classmethod
+    def of(cls, record: Record) -> _EncodedObject:
+        return cls(record.kind, record.uid, record.name, msgspec.json.encode(record.body))
+
+    def decode(self) -> Record:
+        return Record(self.kind, self.uid, 0, msgspec.json.decode(self.body), self.name)
+
+
+def measure_objects(records: Iterable[Record]) -> int:
+    """Return the size of objects as `check_objects_size` counts it."""
+    return sum(object_size(record.kind, msgspec.json.encode(record.body)) for record in records)
+
+
 def plan_load(
     saved: SentRecords, present: Sequence[Record], schemas: Schemas, now: datetime, boot_url: str | None = None
 ) -> tuple[LoadPlan, list[list[Put]], list[Change]]:
-    """Return the plan, the commits that perform it, and its changes. Raises InvalidValue with all faults."""
+    """Return the plan, the commits that perform it, and its changes.
+
+    Raises InvalidValue with all faults, and ContentTooLarge.
+    """
     if (saved.format, saved.version) != (FORMAT, VERSION):
         raise InvalidValue(
             Message(
@@ -53,18 +79,16 @@ def plan_load(
             code="format",
         )
     before = {(record.kind, record.uid): record for record in present}
-    wanted = _read_objects(saved.records, before, schemas)
-    wanted |= _keep_links(before, wanted)
+    wanted = _read_load(saved.records, before, schemas)
     after = before | wanted
-    if errors := list(_name_errors(after)):
-        raise _refusal(errors)
     comparison = compare_objects(present, wanted.values())
     puts, releases = [], dict[str, Put]()
     changes = [
         (before.get((Kind(step.kind), step.uid)), wanted[Kind(step.kind), step.uid]) for step in comparison.steps
     ]
     for old, new in changes:
-        puts.append(build_put(schemas[new.kind], new.uid, new.body, old.revision if old else ABSENT))
+        put = build_put(schemas[new.kind], new.uid, new.body, old.revision if old else ABSENT)
+        puts.append(replace(put, is_size_checked=True))
         if old:
             image = before.get((Kind.IMAGE, str(old.body.get("image"))))
             traces = (*build_change_traces(old, new.body, now), *build_point(old, new.body, image, now))
@@ -84,10 +108,30 @@ def plan_load(
     return plan, [*split_into_commits([*releases.values(), *line]), *rings], changes
 
 
-def _read_objects(
+def _read_load(
     records: Sequence[SentRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
 ) -> dict[tuple[Kind, str], Record]:
-    objects: dict[tuple[Kind, str], Record] = {}
+    """Return the objects of the document, and those whose links must follow. Makes every check of a load."""
+    wanted = _read_objects(records, before, schemas)
+    wanted |= _keep_links(before, wanted)
+    after: dict[tuple[Kind, str], Record | _EncodedObject] = {**before, **wanted}
+    if errors := list(_name_errors(after.values())):
+        raise _refusal(errors)
+    replaced_size = measure_objects(before[key] for key in wanted if key in before)
+    growth = sum(object_size(one.kind, one.body) for one in wanted.values()) - replaced_size
+    check_objects_size("load the records", measure_objects(before.values()), growth)
+    return {key: _share_unchanged(one.decode(), before.get(key)) for key, one in wanted.items()}
+
+
+def _share_unchanged(record: Record, old: Record | None) -> Record:
+    """Save memory: a document usually repeats most stored objects."""
+    return old if old and old.body == record.body else record
+
+
+def _read_objects(
+    records: Sequence[SentRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
+) -> dict[tuple[Kind, str], _EncodedObject]:
+    objects: dict[tuple[Kind, str], _EncodedObject] = {}
     errors: list[FieldError] = []
     uids = {(str(one.kind), one.name): one.uid for one in before.values() if one.name}
     uids |= {(one.kind, name): normalize_uid(one.uid) for one in records if (name := one.read_name()) is not None}
@@ -98,8 +142,8 @@ def _read_objects(
             if len(errors) >= _MAX_ERRORS:
                 raise _refusal(errors)
             try:
-                saved = sent.parse()
-                record = _read_object(_resolve_links(saved, before.get((kind, saved.uid)), uids), before, schemas[kind])
+                old = before.get((kind, sent.uid))
+                record = _read_object(_resolve_links(sent.parse(), old, uids), before, schemas[kind])
             except InvalidValue as err:
                 errors += [FieldError(f"records[{index}].{fault.field}", fault.reason) for fault in err.field_errors]
                 continue
@@ -121,8 +165,8 @@ def _resolve_links(saved: SavedRecord, old: Record | None, uids: Mapping[Target,
 
 
 def _keep_links(
-    before: Mapping[tuple[Kind, str], Record], wanted: Mapping[tuple[Kind, str], Record]
-) -> dict[tuple[Kind, str], Record]:
+    before: Mapping[tuple[Kind, str], Record], wanted: Mapping[tuple[Kind, str], _EncodedObject]
+) -> dict[tuple[Kind, str], _EncodedObject]:
     """Return the objects that link to a name that the load changes, with the uid in its place.
 
     If the document gives that name to another object, its own links mean that one.
@@ -132,20 +176,23 @@ def _keep_links(
         for key, old in before.items()
         if old.name and wanted.get(key, old).name != old.name
     }
+    if not renamed:
+        return {}
     taken = {(one.kind, one.name) for one in wanted.values()}
     vacated = {target: uid for target, uid in renamed.items() if target not in taken}
     changed = {}
-    for key, record in {**before, **wanted}.items():
+    for key in {**before, **wanted}:
+        record = wanted[key].decode() if key in wanted else before[key]
         body = pin_links(record.kind, record.body, vacated if key in wanted else renamed)
         if body != record.body:
-            changed[key] = replace(record, body=body)
+            changed[key] = _EncodedObject.of(replace(record, body=body))
     return changed
 
 
-def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], schema: RecordSchema) -> Record:
+def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], schema: RecordSchema) -> _EncodedObject:
     """Validate an object as the API does. Unknown fields stay, because a newer agent may have written them."""
     if (old := before.get((schema.kind, saved.uid))) and old.body == saved.body:
-        return old
+        return _EncodedObject.of(old)
     known = {name: value for name, value in saved.body.items() if name in schema.fields}
     try:
         uid, fields = schema.read_new({**known, "uid": saved.uid})
@@ -156,20 +203,20 @@ def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], 
         ]
         raise InvalidValue(err.reason, fields=faults) from err
     body = {name: value for name, value in saved.body.items() if name not in known} | fields
-    record = Record(schema.kind, uid or saved.uid, 0, body, body.get(schema.name or ""))
+    record = _EncodedObject(schema.kind, uid or saved.uid, body.get(schema.name or ""), msgspec.json.encode(body))
     try:
         if (old := before.get((record.kind, record.uid))) and old.body != body:
             schema.guard(old.body, body)
     except Conflict as err:
         raise InvalidValue(err.reason, fields=[FieldError("body", err.reason)]) from err
-    if len(msgspec.json.encode(body)) > MAX_OBJECT_BYTES:
+    if len(record.body) > MAX_OBJECT_BYTES:
         raise InvalidValue(OBJECT_TOO_LARGE, fields=[FieldError("body", OBJECT_TOO_LARGE)])
     return record
 
 
-def _name_errors(objects: Mapping[tuple[Kind, str], Record]) -> Iterator[FieldError]:
+def _name_errors(objects: Iterable[Record | _EncodedObject]) -> Iterator[FieldError]:
     holders: dict[tuple[Kind, str], str] = {}
-    for record in objects.values():
+    for record in objects:
         if (
             record.name is not None
             and (holder := holders.setdefault((record.kind, record.name), record.uid)) != record.uid

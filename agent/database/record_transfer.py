@@ -14,9 +14,9 @@ from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.text.advice import Message
 from agent.base.text.formatting import rfc3339
 from agent.database.backups import BackupManager
-from agent.database.load_plan import VERSION, Change, Schemas, plan_load
+from agent.database.load_plan import VERSION, Change, Schemas, measure_objects, plan_load
 from agent.database.object_changes import read_objects
-from agent.database.sent_records import SentRecords
+from agent.database.sent_records import SentLoad, SentRecords, decode_load
 from agent.database.wire import FORMAT, LoadPlan, LoadResult, SavedRecord, SavedRecords
 from agent.files.missing_files import MissingFiles
 from agent.images.validation.change_warnings import new_files, warn_about_file
@@ -65,15 +65,20 @@ class RecordTransfer:
             records=[SavedRecord(record.kind, record.uid, record.body) for record in records],
         )
 
+    async def decode(self, raw: bytes) -> SentLoad:
+        """Decode the body of a load. Raises BadRequest, ContentTooLarge and InvalidValue."""
+        stored_size = await asyncio.to_thread(measure_objects, await read_objects(self._store))
+        return await asyncio.to_thread(decode_load, raw, stored_size)
+
     async def plan(self, saved: SentRecords) -> LoadPlan:
-        """Return what `load` would do. Raises InvalidValue."""
+        """Return what `load` would do. Raises InvalidValue and ContentTooLarge."""
         return (await self._plan(saved))[0]
 
     async def load(self, saved: SentRecords, expected: str | None = None) -> LoadResult:
         """Add and change objects, after a backup. With `expected`, only if that is still the plan's digest.
 
-        Raises InvalidValue and Conflict (`busy`, `plan-changed`); then nothing has changed. A large load takes several
-        commits. If one of them fails, the same load again writes the rest.
+        Raises InvalidValue, ContentTooLarge and Conflict (`busy`, `plan-changed`); then nothing has changed. A large
+        load takes several commits. If one of them fails, the same load again writes the rest.
         """
         async with self._backups.exclusive("load records"):
             plan, commits = await self._plan(saved)

@@ -55,12 +55,15 @@ class SentLoad(LoadRequest, frozen=True):
     saved: SentRecords
 
 
-def decode_load(raw: bytes) -> SentLoad:
-    """Decode the body of a load. Raises BadRequest, ContentTooLarge, InvalidValue."""
-    return decode_body(raw, SentLoad, _check_bodies)
+def decode_load(raw: bytes, stored_size: int = 0) -> SentLoad:
+    """Decode the body of a load. Raises BadRequest, ContentTooLarge, InvalidValue.
+
+    `stored_size` is that of the present objects. If they are above the limit, a document that shrinks them is too.
+    """
+    return decode_body(raw, SentLoad, lambda load: _check_bodies(load, max(stored_size, MAX_OBJECTS_SIZE)))
 
 
-def _check_bodies(load: SentLoad) -> None:
+def _check_bodies(load: SentLoad, max_size: int) -> None:
     """Refuse bodies that are not objects, or that are certainly too large to store."""
     total = 0
     for index, record in enumerate(load.saved.records):
@@ -73,7 +76,7 @@ def _check_bodies(load: SentLoad) -> None:
             fault = FieldError(f"records[{index}].body", OBJECT_TOO_LARGE)
             raise InvalidValue(f"cannot load the records: {fault}. Nothing was changed", fields=[fault])
         total += least_size + OBJECT_OVERHEAD
-        if total > MAX_OBJECTS_SIZE:
+        if total > max_size:
             raise ContentTooLarge(
                 f"cannot load the records: together they are larger than {format_bytes(MAX_OBJECTS_SIZE)}. "
                 "Nothing was changed"

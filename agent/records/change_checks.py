@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sized
+from collections.abc import Iterable, Sized
 
 from agent.base.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed
 from agent.base.text.formatting import format_bytes
@@ -39,11 +39,17 @@ def object_size(kind: str, body: Sized | None) -> int:
     return len(body) + OBJECT_OVERHEAD if body is not None and kind in OBJECT_KINDS else 0
 
 
-def check_objects_size(total: int, growth: int) -> None:
-    """Raise ContentTooLarge if objects of `total` bytes would grow beyond the limit."""
+def check_commit_size(changes: Iterable[Change], total: int, growth: int) -> None:
+    """Raise ContentTooLarge if a commit would make objects of `total` bytes grow beyond the limit."""
+    if not any(isinstance(change, Put) and change.is_size_checked for change in changes):
+        check_objects_size("store this", total, growth)
+
+
+def check_objects_size(action: str, total: int, growth: int) -> None:
+    """Raise ContentTooLarge if objects of `total` bytes would grow beyond the limit. `action` completes "cannot"."""
     if growth > 0 and total + growth > MAX_OBJECTS_SIZE:
         raise ContentTooLarge(
-            f"cannot store this: all images, boot configurations and repositories would have "
+            f"cannot {action}: all images, boot configurations and repositories would have "
             f"{format_bytes(total + growth)} together, and {format_bytes(MAX_OBJECTS_SIZE)} are allowed. "
             "Delete objects that are not needed, or shorten their texts"
         )

@@ -34,6 +34,8 @@ class Put(Struct, frozen=True):
     expect: int | None = None
     references: Sequence[str] = ()
     """The names of files in this record (`find_record_references`). No name contains a NUL or `//`."""
+    is_size_checked: bool = False
+    """It is one of several commits whose result has passed `check_objects_size`. On the way, the limit is not kept."""
 
 
 class Delete(Struct, frozen=True):

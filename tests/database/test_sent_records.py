@@ -41,6 +41,25 @@ def test_wrong_records_take_little_memory(size, count, error, reason):
         plan(raw)
 
 
+def repo_with_unknown_lists(name: str, more: bytes = b"") -> bytes:
+    return b'{"name":"%s",%s"x":[%s[]]}' % (name.encode(), more, b"[]," * 1000)
+
+
+@pytest.mark.parametrize(
+    ("last", "reason"),
+    [
+        (repo_with_unknown_lists("r0"), "the name 'r0' is taken"),
+        (repo_with_lists(1), r"records\[100\].body.urls"),
+        (repo_with_unknown_lists("r0", b'"name":"r0",'), "the name 'r0' is taken"),
+    ],
+    ids=["name", "field", "repeated field"],
+)
+def test_right_records_before_a_wrong_one_take_little_memory(last, reason):
+    raw = load_of(*(repo_with_unknown_lists(f"r{number}") for number in range(100)), last)
+    with limit_allocations(8 * len(raw)), pytest.raises(InvalidValue, match=reason):
+        plan(raw)
+
+
 def test_more_records_than_the_database_takes_are_refused():
     with pytest.raises(ContentTooLarge):
         decode_load(load_of(*[b"{}"] * 66_000))
@@ -58,6 +77,7 @@ def test_validation_ends_when_the_list_of_errors_is_full():
         (b'{"name":1}', InvalidValue, r"records\[0\].body.name: expected `str`"),
         (b'{"name":"a","x":1e999}', InvalidValue, r"records\[0\].body: number out of range"),
         (b'{"name":"a","name":"b"}', BadRequest, "'name' twice"),
+        (b'{"name":"a","x":{"y":[{"z":1}]},"x":{"y":[{"z":2}]}}', BadRequest, "'x' twice"),
         (b'{"name":"\xfc"}', BadRequest, "must be UTF-8"),
         (b'{"name":"a","x":"\\ud800 and more"}', BadRequest, "not JSON"),
         (b'{"a":' * 100_000 + b"1" + b"}" * 100_000, BadRequest, "not JSON"),

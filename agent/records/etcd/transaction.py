@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.change_checks import check_commit_size, check_revision, name_conflict, object_size
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.records.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
@@ -28,7 +28,7 @@ def build_transaction(
     for change in changes:
         pending.add(change)
     # If two heads commit at the same time, the objects may exceed the limit by one commit.
-    check_objects_size(cache.objects_size, pending.objects_growth())
+    check_commit_size(changes, cache.objects_size, pending.objects_growth())
     generation = cache.generation_info.generation
     compares = [compare_mod_revision(layout.generation_info_key, cache.generation_info_revision)]
     operations = []

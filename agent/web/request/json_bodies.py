@@ -138,7 +138,12 @@ def _check_repeated_fields(content: bytes) -> None:
     text = content.decode()
     json.loads(text, object_pairs_hook=check_and_drop)
     if is_undecided:
-        json.loads(text, object_pairs_hook=_refuse_repeated_fields)
+        json.loads(text, object_pairs_hook=_check_and_hash)
+
+
+def _check_and_hash(pairs: list[tuple[str, Any]]) -> int:
+    """Replace an object by its hash, so that objects can be compared, and the whole body is never in memory."""
+    return hash(msgspec.json.encode(_refuse_repeated_fields(pairs), order="sorted"))
 
 
 def _refuse_repeated_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

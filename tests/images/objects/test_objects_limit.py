@@ -37,6 +37,8 @@ async def test_sqlite_limits_the_size_of_all_objects(tmp_path: Path) -> None:
         assert await store.get(Kind.IMAGE, NEW) is None
         await store.commit(Put(Kind.HEAD, NEW, _body(MIB)))  # a cluster's own records are not held up
     async with SqliteStore.open(DISKS, path) as store:
+        await store.commit(Put(Kind.REPO, NEW, _body(MIB), is_size_checked=True))
+        await store.commit(Delete(Kind.REPO, NEW))
         with pytest.raises(ContentTooLarge):
             await store.commit(Put(Kind.REPO, UIDS[0], _body(2 * MIB)))
         await store.commit(Put(Kind.REPO, UIDS[0], _body(MIB // 2)))
@@ -52,6 +54,7 @@ def test_etcd_limits_the_size_of_all_objects() -> None:
     new = Put(Kind.IMAGE, NEW, _body(MIB))
     with pytest.raises(ContentTooLarge, match="Delete objects"):
         build_transaction(cache, layout, [new])
+    build_transaction(cache, layout, [Put(Kind.IMAGE, NEW, _body(MIB), is_size_checked=True)])
     build_transaction(cache, layout, [Put(Kind.REPO, UIDS[0], _body(MIB // 2))])
     build_transaction(cache, layout, [Delete(Kind.REPO, UIDS[0]), new])
     cache.apply([KeyChange(RecordKey(Kind.REPO, UIDS[0]), None, 2)], 2)

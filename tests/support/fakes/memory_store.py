@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from agent.base.errors import InvalidValue, NotFound, Unavailable
-from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.change_checks import check_commit_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
 from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Delete, ReleaseBuilder, RenewalBuilder
@@ -79,7 +79,7 @@ class MemoryStore:
         for change in changes:
             _apply(rows, change, self.revision + 1)
         before = _objects(self._rows)
-        check_objects_size(before, _objects(rows) - before)
+        check_commit_size(changes, before, _objects(rows) - before)
         self._rows = rows
         self.revision += 1
         self._notify(frozenset(change.kind for change in changes))
