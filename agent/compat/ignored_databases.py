@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.base.disks.disks import Disks
+from agent.base.disks.listing import list_entries
 from agent.base.errors import InvalidValue
 from agent.compat import old_files
 from agent.compat.object_import import add_objects, list_objects, read_objects
@@ -12,8 +13,11 @@ from agent.records.record_store import RecordStore
 
 
 def find_ignored_databases(state: Path, configured: Path | None) -> list[Path]:
-    """Return the old databases that were never imported. `configured` is `[database] path`. Blocks."""
-    paths = {path for path in state.glob("*") if ".before-" not in path.name and not path.name.startswith(".")}
+    """Return the old databases that were never imported. Blocks, and raises OSError.
+
+    `configured` is `[database] path`.
+    """
+    paths = {path for path in list_entries(state) if ".before-" not in path.name and not path.name.startswith(".")}
     if configured is not None and not old_files.is_put_away(state, configured):
         paths.add(configured)
     return sorted(filter(old_files.is_old_database, paths))

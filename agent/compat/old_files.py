@@ -23,6 +23,7 @@ from msgspec import Meta, Struct
 from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.disks import file_presence
 from agent.base.disks.durable_files import fsync_path
+from agent.base.disks.listing import list_directories, list_entries
 from agent.base.errors import Unavailable
 from agent.records.sqlite.schema import APPLICATION_ID
 
@@ -76,7 +77,7 @@ def database_files(path: Path) -> list[Path]:
 
 def engine_files(state: Path) -> list[Path]:
     """Return the files of etcd, `engine.json` last."""
-    found = [*state.glob("etcd-*/"), *state.glob("copy-*.db"), state / "etcd-ca.pem"]
+    found = [*list_directories(state, "etcd-*"), *list_entries(state, "copy-*.db"), state / "etcd-ca.pem"]
     return [*(path for path in sorted(found) if ".before-" not in path.name), state / ENGINE_FILE]
 
 

@@ -17,15 +17,17 @@ import structlog
 from agent.base.disks import file_presence
 from agent.base.disks.disks import Disks
 from agent.base.disks.durable_files import fsync_path, write_atomically
+from agent.base.disks.listing import list_entries
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, Text, ctl
 from agent.cluster.etcd_member.certificates import PeerTlsFiles
 from agent.cluster.etcd_member.unit import EtcdUnit
-from agent.cluster.state.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.state.directories import CURRENT, DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
 from agent.config import Config, StateConfig
+from agent.records.backup_directory import has_backups
 from agent.records.record_store import ETCD, SQLITE
 from agent.systemd.units import UnitManager
 from agent.tls.key_files import HEAD_CERTIFICATE_FILE
@@ -61,9 +63,12 @@ async def import_old_state(disks: Disks, config: Config, units: UnitManager) -> 
 
 def _prepare(state: Path, configured: Path | None) -> MembershipDirectory | None:
     """Return the directory of an import that lacks only `_finish`. None if there is nothing to import."""
-    for steps in state.glob(f"{DIRECTORIES}/*/{_STEPS_FILE}"):
-        return MembershipDirectory(steps.parent)
-    if _has_records(state):
+    for path in list_entries(state / DIRECTORIES):
+        with contextlib.suppress(PermissionError):  # An import makes neither a closed directory nor a link.
+            if not file_presence.is_symlink(path) and file_presence.exists(path / _STEPS_FILE):
+                return MembershipDirectory(path)
+    # The one in use comes first, so that an unreadable other one does not prevent the start.
+    if _has_records([state / CURRENT]) or _has_records(list_entries(state / DIRECTORIES)):
         return None
     engine, database = old_files.read_engine(state), configured or _default_database(state)
     if engine.engine == SQLITE and not _has_database(database):
@@ -117,9 +122,9 @@ def _default_database(state: Path) -> Path:
     return here
 
 
-def _has_records(state: Path) -> bool:
-    """Return whether a membership has records, or will get them from a cluster."""
-    directories = [MembershipDirectory(path) for path in state.glob(f"{DIRECTORIES}/*/")]
+def _has_records(paths: list[Path]) -> bool:
+    """Return whether one of these memberships has records, or will get them from a cluster."""
+    directories = [MembershipDirectory(path) for path in paths]
     if any(_has_database(one.records_path) for one in directories):
         return True
     return any(file_presence.exists(one.path / "membership.json") and one.read() != Membership() for one in directories)
@@ -134,7 +139,7 @@ def _check_nothing_missing(state: Path, database: Path) -> None:
     if not has_old_ca_file(state):
         return
     check_no_unknown_state(state)
-    if not any(state.glob("backups/*.db")):  # Beside backups the agent starts, and offers a restore.
+    if not has_backups(state / "backups"):  # Beside backups the agent starts, and offers a restore.
         raise Unavailable(
             f"cannot start with an empty database: an earlier version has run here, and its database {database} is "
             "missing. If it is elsewhere, set [database] path. To start empty, remove ca.pem and head.pem in "

@@ -53,14 +53,15 @@ class UpgradedRecords:
     """The databases whose objects may still have to be added. No new one appears while the agent runs."""
 
     async def start(self) -> None:
-        """Look for old databases, and do what is possible at once."""
-        ignored = await self.disks.state.run(
-            find_ignored_databases, self.config.state.directory, self.config.retired.path
+        """Look for old databases, and do what is possible at once. Raises Unavailable."""
+        state = self.config.state.directory
+        ignored = await self.disks.state.attempt(
+            f"read {state}", lambda: find_ignored_databases(state, self.config.retired.path)
         )
         self._files = [self.directory.own_objects_path, *ignored]
         with contextlib.suppress(AgentError):  # The loop tries again, and reports it.
             await self.reconcile()
-        self.unlisted_tokens_end = await self.disks.state.run(find_unlisted_tokens_end, self.config.state.directory)
+        self.unlisted_tokens_end = await self.disks.state.run(find_unlisted_tokens_end, state)
         self.store.on_change(lambda kinds: self.changed.set() if self._files or Kind.HEAD in kinds else None)
 
     async def reconcile(self) -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 import structlog
 
 from agent.base.disks.durable_files import fsync_path, write_atomically
+from agent.base.disks.listing import list_entries
 from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, command, ctl, systemctl
@@ -41,6 +42,20 @@ BackupCheck = Callable[[Path], bool]
 def backup_name(moment: datetime) -> str:
     """Return the name of a backup that is made at this moment."""
     return moment.astimezone(UTC).strftime(_NAME_FORMAT)
+
+
+def has_backups(directory: Path) -> bool:
+    """Return whether a missing database has left backups. Raises Unavailable if that is not known."""
+    try:
+        return bool(list_entries(directory, "*.db"))
+    except OSError as err:
+        raise Unavailable(
+            Message(
+                "cannot start with an empty database: {} may have backups, and cannot be listed: {}",
+                directory,
+                err.strerror,
+            )
+        ) from err
 
 
 def is_due(backups: Iterable[Backup], now: datetime) -> bool:
@@ -137,7 +152,7 @@ class BackupDirectory:
         """Create the directory, and remove the files of an interrupted write. Also raises UnusableLink."""
         self.check_link()
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in self.path.glob(f"{_UNFINISHED_NAME}*"):
+        for left in list_entries(self.path, f"{_UNFINISHED_NAME}*"):
             left.unlink()
 
     def write_unfinished(self, content: bytes) -> None:
@@ -202,12 +217,12 @@ class BackupDirectory:
 
     def list_overwritten(self) -> list[Backup]:
         """Return the backups with that mark, for as long as they are kept."""
-        marked = {mark.stem for mark in self._marks.glob(f"*{_OVERWRITTEN}")}
+        marked = {mark.stem for mark in list_entries(self._marks, f"*{_OVERWRITTEN}")}
         return [backup for backup in self.list_backups() if backup.name in marked and backup.kept_until]
 
     def forget_overwritten(self) -> None:
         """Remove those marks. With a restore, an administrator has chosen which records count."""
-        for mark in self._marks.glob(f"*{_OVERWRITTEN}"):
+        for mark in list_entries(self._marks, f"*{_OVERWRITTEN}"):
             mark.unlink(missing_ok=True)
 
     def remove(self, backup: Backup, reason: str) -> None:

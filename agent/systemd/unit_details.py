@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-import glob
 import math
 import os
 import signal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
+from agent.base.disks import file_presence
 from agent.base.disks.disks import Disks
+from agent.base.disks.listing import list_entries
 from agent.systemd.dbus_interface import CLD_EXITED, format_exit
 from agent.systemd.proxy import REQUIREMENTS, SystemdProxy
 from agent.systemd.units import ACTIVE_STATES, CLEAN_EXIT, Enablement, UnitDetails
@@ -121,17 +123,23 @@ async def read_enablement(disks: Disks, systemd: SystemdProxy, unit: str) -> Ena
     if state and not state.startswith("masked"):
         return Enablement(state, await systemd.file_links(unit), await systemd.file_links(unit, is_runtime=True))
     # systemd reports no links of a unit whose file it cannot read.
-    links = await disks.system.run(_find_links, "/etc/systemd/system", unit)
-    return Enablement(state, links, await disks.system.run(_find_links, "/run/systemd/system", unit))
+    action = f"read the links to {unit}"
+    links = await disks.system.attempt(action, lambda: find_links(Path("/etc/systemd/system"), unit))
+    runtime_links = await disks.system.attempt(action, lambda: find_links(Path("/run/systemd/system"), unit))
+    return Enablement(state, links, runtime_links)
 
 
-def _find_links(directory: str, unit: str) -> frozenset[str]:
-    """The links by which other units depend on a unit, as in `multi-user.target.wants`. /dev/null masks one."""
+def find_links(directory: Path, unit: str) -> frozenset[str]:
+    """Return the links by which other units depend on a unit, as in `multi-user.target.wants`. /dev/null masks one.
+
+    Skips the directories that the site has closed to the agent. Blocks, and raises OSError.
+    """
     links = set()
-    for folder in glob.glob(f"{directory}/*.*.*/"):
-        with suppress(OSError):
-            if os.readlink(folder + unit) != "/dev/null":
-                links.add(folder + unit)
+    with suppress(PermissionError):
+        for folder in list_entries(directory, "[!.]*.*.*"):
+            with suppress(PermissionError):
+                if file_presence.is_symlink(link := folder / unit) and os.readlink(link) != "/dev/null":
+                    links.add(str(link))
     return frozenset(links)
 
 

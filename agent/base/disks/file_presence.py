@@ -25,6 +25,11 @@ def is_file(path: Path) -> bool:
     return stat.S_ISREG(_read_mode(path, follow_symlinks=True) or 0)
 
 
+def is_directory(path: Path) -> bool:
+    """Return whether a path leads to a directory."""
+    return stat.S_ISDIR(_read_mode(path, follow_symlinks=True) or 0)
+
+
 def is_symlink(path: Path) -> bool:
     """Return whether a path is a symbolic link."""
     return stat.S_ISLNK(_read_mode(path, follow_symlinks=False) or 0)

@@ -15,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from agent.base.disks import durable_files
+from agent.base.disks.listing import list_entries
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, parse_cas
 from agent.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
@@ -84,7 +85,7 @@ class PeerTlsFiles:
     def _write_crl(self, heads: Mapping[str, str]) -> None:
         """Revoke the signatures of all CAs but these."""
         trusted = {self._signature_path(uid, ca_pem) for uid, ca_pem in heads.items()}
-        paths = sorted(set((self._state_directory / SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
+        paths = sorted(set(list_entries(self._state_directory / SIGNATURES_DIRECTORY, "*.pem")) - trusted)
         revoked = [_serial_number(path) for path in paths]
         file, former = self._state_directory / CRL_FILE, set[int]()
         with contextlib.suppress(FileNotFoundError, *CERTIFICATE_ERRORS):

@@ -20,6 +20,7 @@ from typing_extensions import override
 
 from agent.base.clock import Clock
 from agent.base.disks.disks import Disks
+from agent.base.disks.listing import list_entries
 from agent.base.errors import AgentError, TimedOut, Unavailable
 from agent.base.host.names import ETCD_COPY_UNIT
 from agent.cluster.etcd_member.child import kill_etcd, spawn_etcd
@@ -127,7 +128,8 @@ class MemberCopy:
     def _copy(self, data: Path, patterns: list[str]) -> None:
         """Copy in this order. A log may be ahead of its database, but not behind."""
         (data / DATABASE_FILE).stat()  # Without it, etcd would start empty.
-        for source in (path for pattern in patterns for path in sorted(data.glob(pattern), reverse=True)):
+        listings = (list_entries(data / pattern.parent, pattern.name) for pattern in map(Path, patterns))
+        for source in (path for listing in listings for path in reversed(listing)):
             target = self._scratch / _DATA / source.relative_to(data)
             target.parent.mkdir(parents=True, exist_ok=True)
             try:

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from agent.base.disks.listing import list_entries
+
 _ENTRY_RECORD = 2
 _CONF_CHANGE_ENTRY = 1
 _ADD_VOTER, _ADD_LEARNER = 0, 3
@@ -51,7 +53,7 @@ def _get_integer(fields: _Fields, number: int) -> int:
 
 def _read_snapshot(directory: Path, member: int) -> tuple[int, bool]:
     """Return the index of the newest snapshot, or 0, and whether the member is a learner in it."""
-    newest = max(directory.glob("*.snap"), key=_first_index, default=None)
+    newest = max(list_entries(directory, "*.snap"), key=_first_index, default=None)
     if newest is None:
         return 0, False
     snapshot = _decode(_decode(newest.read_bytes())[2][0])
@@ -66,7 +68,7 @@ def _first_index(path: Path) -> int:
 
 def _read_entries(directory: Path, after: int) -> Iterator[_Fields]:
     """Yield the entries of the log, from the file that has the index `after`."""
-    paths = sorted(directory.glob("*.wal"))
+    paths = list_entries(directory, "*.wal")
     first = max((number for number, path in enumerate(paths) if _first_index(path) <= after), default=len(paths))
     for path in paths[first:]:
         for record in _read_records(path):

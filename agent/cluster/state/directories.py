@@ -27,11 +27,13 @@ from typing_extensions import override
 
 from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.disks import durable_files, file_presence
+from agent.base.disks.listing import list_entries
 from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, command
 from agent.cluster.join.protocol import EtcdClusterId, HeadEndpoint
 from agent.cluster.state.unknown_state import check_no_unknown_state
+from agent.records.backup_directory import has_backups
 from agent.records.record_store import SQLITE
 
 log = structlog.get_logger()
@@ -92,6 +94,11 @@ def _raises_unavailable(work: Callable[P, T]) -> Callable[P, T]:
     return attempt
 
 
+def _log_not_removed(path: Path, err: OSError) -> None:
+    """What is not in use must not prevent the start."""
+    log.warning("Old membership directory not removed", file=str(path), reason=err.strerror or str(err))
+
+
 class MembershipDirectory:
     """One membership directory."""
 
@@ -140,7 +147,7 @@ class MembershipDirectory:
     @_raises_unavailable
     def remove_member_data(self) -> None:
         """Remove the data of former etcd members. Each one occupies more than 60 MiB."""
-        for path in self.path.glob("etcd/*"):
+        for path in list_entries(self.path / "etcd"):
             shutil.rmtree(path)
 
 
@@ -159,7 +166,8 @@ class MembershipDirectories:
         The first start creates the directory. Raises Unavailable if the records may be in other files.
         """
         if self.is_first_start:
-            if found := list(self._state.glob(f"{DIRECTORIES}/*/records.db")):
+            databases = (MembershipDirectory(path).records_path for path in list_entries(self._state / DIRECTORIES))
+            if found := list(filter(file_presence.exists, databases)):
                 newest = max(found, key=lambda path: path.stat().st_mtime).parent.relative_to(self._state)
                 link = self._state / CURRENT
                 raise Unavailable(
@@ -180,8 +188,8 @@ class MembershipDirectories:
         current = self._read_link(CURRENT)
         # Beside backups or parts of itself, a missing database counts as damaged, and the agent offers a restore.
         parts = (current.path / f"records.db{suffix}" for suffix in ("", "-wal", ".restored"))
-        has_database = any(map(file_presence.lexists, parts)) or any(self._state.glob("backups/*.db"))
-        if not has_database and current.read().engine == SQLITE:
+        is_missing = not any(map(file_presence.lexists, parts)) and current.read().engine == SQLITE
+        if is_missing and not has_backups(self._state / "backups"):
             check_no_unknown_state(self._state)
         return current
 
@@ -245,14 +253,19 @@ class MembershipDirectories:
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
         # Not Path.resolve: it raises RuntimeError for a loop of links.
         in_use = {os.path.realpath(link) for link in links if file_presence.is_symlink(link)}
-        for path in (self._state / DIRECTORIES).glob("*"):
+        try:
+            paths = list_entries(self._state / DIRECTORIES)
+        except OSError as err:
+            _log_not_removed(self._state / DIRECTORIES, err)
+            return
+        for path in paths:
             keep_path = MembershipDirectory(path).keep_path
             try:
                 if os.path.realpath(path) not in in_use and not file_presence.exists(keep_path):
                     shutil.rmtree(path)
                     log.info("Old membership directory removed", file=str(path))
-            except OSError as err:  # It is not in use, so it must not prevent the start.
-                log.warning("Old membership directory not removed", file=str(path), reason=err.strerror or str(err))
+            except OSError as err:
+                _log_not_removed(path, err)
 
     def _read_link(self, name: str) -> MembershipDirectory:
         return MembershipDirectory(self._state / os.readlink(self._state / name))

@@ -58,8 +58,9 @@ def run_host_checks(
         if dev_hint:  # The advice for a missing configuration, `setup`, starts no agent here.
             config_error = None
     findings += host_findings.check_versions(running_version, __version__)
-    if IS_PIP and pip_files.read_written():
-        findings += _check_pip_installation()
+    with suppress(OSError):  # The other findings matter more, also to a user who may not list the units.
+        if IS_PIP and pip_files.read_written():
+            findings += _check_pip_installation()
     if config_error is not None:
         findings += host_findings.check_configuration(config_error, [], config_path)
     if config is not None:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+from agent.base.disks.listing import list_entries
 from agent.base.host.installation import PACKAGED_DOCUMENTS
 from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, escape_specifiers, quote_word
 
@@ -56,9 +57,9 @@ def render(python: Path, package: Path) -> dict[Path, str]:
 
 
 def read_written() -> dict[Path, str]:
-    """Return the files that `setup` of any installation by pip has written, with their texts."""
+    """Return the files that `setup` of any installation by pip has written, with their texts. Raises OSError."""
     written = {}
-    named = [path for directory in (UNITS, CATALOGS) for path in sorted(directory.glob(f"{AGENT_UNIT}*"))]
+    named = [path for directory in (UNITS, CATALOGS) for path in list_entries(directory, f"{AGENT_UNIT}*")]
     for path in (*named, SYSUSERS, SYSCTL, COMPLETION, *PROGRAMS):
         with suppress(OSError, UnicodeDecodeError):
             if not path.is_symlink() and (text := _read(path)).removeprefix(_SHEBANG).startswith(_MARK):

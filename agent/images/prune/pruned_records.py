@@ -11,6 +11,7 @@ import msgspec
 
 from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.disks.durable_files import fsync_path, write_atomically
+from agent.base.disks.listing import list_entries
 from agent.base.errors import NotFound, Unavailable
 from agent.base.text.advice import Message
 from agent.records.record import Record
@@ -74,7 +75,8 @@ class PrunedRecords:
 
     def _list(self) -> list[str]:
         """Return the ids of the prunes, the oldest first."""
-        return sorted((path.stem for path in self._directory.glob("*.json") if _ID.fullmatch(path.stem)), key=_number)
+        names = (path.stem for path in list_entries(self._directory, "*.json"))
+        return sorted(filter(_ID.fullmatch, names), key=_number)
 
     def _path(self, prune: str) -> Path:
         return self._directory / f"{prune}.json"

@@ -112,7 +112,8 @@ class DiskCopy:
 
         def work() -> None:
             if self._backups is not None and self._restores != restores:
-                BackupDirectory(self._backups, self._clock.now).forget_overwritten()
+                with contextlib.suppress(OSError):  # Only a warning stays, and the copy matters more.
+                    BackupDirectory(self._backups, self._clock.now).forget_overwritten()
                 self._restores = restores
             self._save_discarded(path)  # If this fails, the copy keeps these records.
             if rows is not None:

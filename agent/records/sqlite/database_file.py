@@ -17,6 +17,7 @@ import structlog
 
 from agent.base.disks import file_presence
 from agent.base.disks.durable_files import fsync_path
+from agent.base.disks.listing import list_entries
 from agent.base.disks.usage import read_disk_usage
 from agent.base.errors import Unavailable
 from agent.base.host.versions import describe_unsupported
@@ -139,10 +140,17 @@ def replaced_path(path: Path, moment: datetime) -> Path:
 
 
 def remove_replaced(directory: Path, but: Path | None = None) -> None:
-    """Remove the databases that restores have replaced, except `but` and its companion files."""
-    for old in directory.glob(f"*{_REPLACED_MARK}*"):
+    """Remove the databases that restores have replaced, except `but` and its companion files.
+
+    An error must not fail the restore. `cw-headctl doctor` reports what is left.
+    """
+    try:
+        replaced = list_entries(directory, f"*{_REPLACED_MARK}*")
+    except OSError:
+        return
+    for old in replaced:
         if but is None or not old.name.startswith(but.name):
-            with contextlib.suppress(OSError):  # `cw-headctl doctor` reports the rest.
+            with contextlib.suppress(OSError):
                 old.unlink()
                 log.info("Replaced database removed", file=str(old))
 

@@ -170,3 +170,9 @@ async def test_a_child_has_a_memory_limit_and_is_killed_if_it_never_answers(tmp_
     assert "does not answer within" in await copy.refusal()
     assert limits == {(MAX_CHILD_MEMORY, MAX_CHILD_MEMORY)}
     assert list_children() == before
+
+
+async def test_no_etcd_starts_without_a_log_that_cannot_be_listed(copy: Copy) -> None:
+    (copy.data / "member/wal").symlink_to("wal")
+    assert "member/wal: Too many levels" in await copy.refusal()
+    assert JobType.START not in copy.jobs

@@ -37,6 +37,7 @@ def make_unreadable(path: Path) -> Path:
         (file_presence.exists, {"directory", "file", "link"}),
         (file_presence.lexists, {"directory", "file", "link", "dangling"}),
         (file_presence.is_file, {"file", "link"}),
+        (file_presence.is_directory, {"directory"}),
         (file_presence.is_symlink, {"link", "dangling"}),
     ],
 )

@@ -100,4 +100,13 @@ def _disk_copy(directory: Path) -> tuple[SlowCache, QuorumCheck, DiskCopy]:
     client = EtcdClient(("http://127.0.0.1:1",), lambda _url: {}, clock)
     watcher = CacheWatcher(client, KeyLayout(), cache, lambda _kinds: None)
     check = QuorumCheck(client, KeyLayout(), cache, watcher, clock, lambda _kinds: None)
-    return cache, check, DiskCopy(DISKS, directory / "copy.db", cache, check, clock)
+    return cache, check, DiskCopy(DISKS, directory / "copy.db", cache, check, clock, directory / "backups")
+
+
+async def test_the_copy_is_written_although_the_marks_of_the_backups_cannot_be_listed(tmp_path: Path) -> None:
+    (tmp_path / "backups.kept").symlink_to("backups.kept")
+    cache, _, copy = _disk_copy(tmp_path)
+    cache.may_continue.set()
+    cache.restores = 1
+    await copy.write()
+    assert (tmp_path / "copy.db").exists()
