@@ -64,8 +64,9 @@ def load_cases() -> Iterator[Case]:
     yield LOAD, "one record of lists", fill(LOAD_BYTES, SAVED + record % 0, b"[],", b"[]]}}]}}"), 422
     yield LOAD, "many records of lists", fill(LOAD_BYTES, SAVED, lists, last), refused
     yield LOAD, "fewer records of lists", fill(LOAD_BYTES // 4, SAVED, lists, last).ljust(LOAD_BYTES), 422
-    unknown = record.replace(b"urls", b"x") + b"[]," * (LOAD_BYTES // 200) + b"[]]}},"
-    yield LOAD, "valid lists before a wrong record", fill(LOAD_BYTES // 4, SAVED, unknown, last), 422
+    for name, value in (("valid lists", b"[],"), ("valid nested lists", b"[" * 100 + b"]" * 100 + b",")):
+        valid = record.replace(b"urls", b"x") + value * (LOAD_BYTES // 66 // len(value)) + b"[]]}},"
+        yield LOAD, f"{name} before a wrong record", fill(LOAD_BYTES // 4, SAVED, valid, last), 422
     yield LOAD, "wrong last of tiny records", fill(LOAD_BYTES, SAVED, record + b"]}},", b"1]}}"), 422
     yield LOAD, "tiny wrong records", fill(LOAD_BYTES, SAVED, record + b"1]}},", last), refused
     yield LOAD, "long unknown field", fill(LOAD_BYTES, b'{"', b"x", b'":1}'), 422
