@@ -63,6 +63,7 @@ def agent_routes(**objects: object) -> list[Route]:
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
     objects.setdefault("survey_providers", no_obstacle)
+    objects.setdefault("note_download", lambda _image: None)
     objects.setdefault("rollbacks", no_rollback_needs)
     objects.setdefault("searching_peers", SimpleNamespace(progress=None))
     if store := objects.get("store"):
