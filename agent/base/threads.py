@@ -11,11 +11,12 @@ import contextvars
 import threading
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
-from concurrent.futures import wait as wait_for_futures
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 from typing_extensions import override
+
+from agent.base.waiting import wait_until
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -92,7 +93,8 @@ class Threads(Executor):
 
 def finish_work(timeout: float) -> None:
     """Give the work that has started in any `Threads` so many seconds to end. Call it before the process exits."""
-    wait_for_futures(_running.copy(), timeout)
+    started = _running.copy()
+    wait_until(lambda: all(work.done() for work in started), timeout)
 
 
 JOURNAL_READER = Threads("journalctl", 2)

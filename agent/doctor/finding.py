@@ -16,6 +16,8 @@ from agent.base.text.advice import AdviceStep, Command, Message, Part, Text, ctl
 
 THIS_HEAD = "this head"
 """The subject of findings about the head that reports them."""
+RUNTIME_CHECK = "runtime"
+"""The check that tells the versions of Python and OpenSSL. `doctor` always shows its finding."""
 OPEN_FILES_CHECK = "open files"
 """The check that tells the rules of a store without leases. `doctor` shows its finding, although it is `ok`."""
 ETCD_VERSION_CHECK = "etcd version"

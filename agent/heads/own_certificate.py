@@ -15,6 +15,7 @@ from agent import __version__
 from agent.base.errors import AgentError, Unavailable
 from agent.base.host.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
 from agent.base.text.advice import Message, Worded
+from agent.base.waiting import wait_until
 from agent.config import Config
 from agent.config.auto_file import HEAD_UID, SSH_KEY
 from agent.feature import Runtime
@@ -141,6 +142,8 @@ def find_addresses(config: Config, fixed: tuple[str, ...] = ()) -> HeadAddresses
 def _resolve(host: str) -> set[str]:
     """Return the addresses of a name. Without DNS there are none, and the head keeps its address."""
     try:
-        return {str(address[0]) for *_, address in start_lookup(host, None).result(DNS_TIMEOUT)}
+        lookup = start_lookup(host, None)
+        wait_until(lookup.done, DNS_TIMEOUT)
+        return {str(address[0]) for *_, address in lookup.result(0)}
     except OSError:
         return set()

@@ -7,9 +7,10 @@ import errno
 import queue
 import socket
 import threading
-from time import monotonic
+from time import monotonic, sleep
 
 from agent.base.probe import Probe
+from agent.base.waiting import wait_until
 from agent.log import journald
 from agent.log.journald import Fields
 from agent.log.throttle import LogLine, SuppressedLines, Throttle
@@ -71,23 +72,29 @@ class JournalWriter:
         flushed = threading.Event()
         with contextlib.suppress(queue.Full):
             self._queue.put_nowait(flushed)
-            if not flushed.wait(_FLUSH_TIMEOUT):
+            if not wait_until(flushed.is_set, _FLUSH_TIMEOUT):
                 self._flushed = flushed
 
     def close(self) -> None:
         """Write the queued lines. Takes a few seconds at most."""
+        wait_until(lambda: not self._queue.full(), 1.0)
         with contextlib.suppress(queue.Full):
-            self._queue.put(None, timeout=1.0)
-        self._thread.join(2.0)
+            self._queue.put_nowait(None)
+        wait_until(lambda: not self._thread.is_alive(), 2.0)
         self._closing.set()
-        self._thread.join(2.0)
+        wait_until(lambda: not self._thread.is_alive(), 2.0)
+
+    def _pause(self, seconds: float) -> bool:
+        """Sleep. Returns whether the writer is closing."""
+        sleep(seconds)
+        return self._closing.is_set()
 
     def _wait_until_read(self) -> None:
         """Return when journald has read an empty line, which it ignores. Its socket takes lines while it hangs."""
         with journald.open_socket(_RETRY_DELAY) as sock:
-            while not self._send(sock, []) and not self._closing.wait(_RETRY_DELAY):
+            while not self._send(sock, []) and not self._pause(_RETRY_DELAY):
                 pass
-            while journald.has_unread(sock) and not self._closing.wait(_PROBE_PAUSE):
+            while journald.has_unread(sock) and not self._pause(_PROBE_PAUSE):
                 pass
 
     def _run(self) -> None:
@@ -130,7 +137,7 @@ class JournalWriter:
             except BlockingIOError:
                 continue
             except ConnectionRefusedError:
-                self._closing.wait(_RETRY_DELAY)
+                self._pause(_RETRY_DELAY)
             except OSError as err:
                 shorter = [(name, value[:_SHORT_VALUE_LENGTH]) for name, value in fields]
                 if err.errno != errno.EMSGSIZE or shorter == fields:

@@ -13,6 +13,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
+from agent.base.waiting import wait_until
+
 IMPORT_ERROR: str | None = None
 """Why the libraries cannot be used. PyGObject has no wheels, so an installation by pip may lack it."""
 try:
@@ -75,7 +77,7 @@ class GLibThread:
     def stop(self) -> None:
         """End the thread after its earlier work."""
         self.call_soon(self._loop.quit)
-        self._thread.join(_JOIN_TIMEOUT)
+        wait_until(lambda: not self._thread.is_alive(), _JOIN_TIMEOUT)
 
 
 class BusConnection:

@@ -20,6 +20,7 @@ from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
 from agent.tls.limits import LimitedContext, LimitedSslObject
 from agent.tls.peer_authentication import NotAuthenticated, authenticate_server
 from agent.tls.peer_certificate import PeerCertificate
+from agent.tls.system_policy import PolicyContext
 
 CertificateCheck = Callable[[PeerCertificate | None, str], object]
 """Checks the certificate of a server (None if it cannot be parsed), given the expected uid. Raises NotAuthenticated."""
@@ -122,7 +123,7 @@ def pinned_ca_context(ca_pem: str, now: Callable[[], datetime], head: str | None
 
 def unverified_context() -> ssl.SSLContext:
     """Return a context without any verification."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = PolicyContext(ssl.PROTOCOL_TLS_CLIENT)
     _configure(context)
     context.verify_mode = ssl.CERT_NONE
     return context

@@ -10,6 +10,8 @@ from contextvars import ContextVar
 
 from typing_extensions import override
 
+from agent.tls.system_policy import PolicyContext
+
 BUFFER_BYTES = 16 * 1024
 """The largest TLS record (RFC 8446, section 5.1)."""
 HANDSHAKE_TIMEOUT = 10.0
@@ -73,7 +75,7 @@ class LimitedSslObject(ssl.SSLObject):
             raise HandshakeTooLarge("there is no room for another large TLS handshake")
 
 
-class LimitedContext(ssl.SSLContext):
+class LimitedContext(PolicyContext):
     """A context whose connections are of the class `LimitedSslObject`, or of a subclass."""
 
     sslobject_class = LimitedSslObject

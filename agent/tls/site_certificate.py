@@ -14,6 +14,7 @@ from cryptography import x509
 from agent.base.jobs.outage import Outage
 from agent.config import LiveConfig
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS
+from agent.tls.system_policy import PolicyContext
 
 log = structlog.get_logger()
 
@@ -77,7 +78,7 @@ class SiteCertificate:
             self._loaded_files, self._load_error, self.expires_at = files, None, None
             try:
                 self.expires_at = x509.load_pem_x509_certificate(certificate.read_bytes()).not_valid_after_utc
-                load_site_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
+                load_site_certificate(PolicyContext(ssl.PROTOCOL_TLS_SERVER), files)
             except OSError as err:  # SSLError is one.
                 self._load_error = f"cannot load {certificate}{f' with {key}' if key else ''}: {err.strerror or err}"
             except CERTIFICATE_ERRORS:

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.release
 
 @pytest.fixture(scope="module")
 def python(tmp_path_factory):
-    """A Python that has the libraries of this environment, but not those of the distribution."""
+    """A Python that has the libraries of this environment, but not the compiled bindings."""
     directory = tmp_path_factory.mktemp("isolated")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", directory], check=True)
     (packages,) = directory.glob("lib/python*/site-packages")
@@ -32,12 +32,8 @@ def request(unix: Path, path: str, *options: str):
 
 
 def test_everything_but_services_works_and_they_say_what_to_install(python, tmp_path):
-    if python.resolve() == Path("/usr/bin/python3").resolve():
-        packages = "apt-get install python3-gi python3-systemd"
-        next_step = f"--system-site-packages --without-pip {python.parents[1]}"
-    else:  # The distribution has no bindings for this Python.
-        packages = "apt-get install gcc"
-        next_step = f"{python} -m pip install 'PyGObject"
+    packages = "apt-get install gcc"
+    next_step = f"{python} -m pip install 'PyGObject"
     with started(configure(tmp_path), python=python) as daemon:
         assert daemon.heard() == {"READY": "1"}
         assert request(daemon.unix, "/heads")[0] == 200

@@ -6,9 +6,11 @@ turn; ratios are of medians.
 
 from __future__ import annotations
 
+import os
 import shutil
 import statistics
 import subprocess
+import sys
 import sysconfig
 import tempfile
 import time
@@ -19,7 +21,7 @@ from tests.support.ctl.running import ROOT, THREE_HEADS, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 
 ROUNDS = rounds(60)
-PYTHON = ("/usr/bin/python3", "-I")
+PYTHON = (os.path.realpath(sys.executable), "-I")
 BASELINE = """\
 import http.client, json, socket, sys
 connection = http.client.HTTPConnection("localhost")

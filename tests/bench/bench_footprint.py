@@ -14,6 +14,7 @@ from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY, rounds
 from tests.support.heads import Head, Heads
+from tests.support.heads.layers import PYTHON
 
 ROUNDS = rounds(15)
 IDLE = 0.5 if IS_TINY else float(os.environ.get("IDLE", "30"))
@@ -34,7 +35,7 @@ asyncio.run(main())
 """
 
 UNITS = {
-    "bench-baseline": "/usr/bin/python3 -I /usr/local/lib/baseline.py",
+    "bench-baseline": f"{PYTHON} -I /usr/local/lib/baseline.py",
     "bench-agent": "/usr/sbin/clusterware-head-agent --config /etc/bench.ini",
 }
 CONFIG = """\

@@ -16,6 +16,7 @@ from tests.bench.sizes import IS_TINY, rounds
 from tests.demo.throwaway import furnish
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.heads.layers import PYTHON
 
 ROUNDS = rounds(9)
 REQUESTS = 20 if IS_TINY else 3000
@@ -83,7 +84,7 @@ def requests(head: Head) -> None:
     wait_for(lambda: b'"activating"' not in agent.ask(), "the agent's own row to settle")
     head.write("/run/bare.json", agent.ask())
     head.write("/run/bare.py", BARE)
-    head.run("systemd-run", "--unit=bare", "/usr/bin/python3", "-I", "/run/bare.py")
+    head.run("systemd-run", "--unit=bare", PYTHON, "-I", "/run/bare.py")
     wait_for(lambda: head.path("/run/bare.ready").exists(), "the bare server")
     bare = Subject(head, BARE_SOCKET, "bare.service")
     services = json.loads(bare.ask())["data"]

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from tests.support.heads.layers import PYTHON
+
 PROGRAM = "/usr/local/lib/cw-demo-service"
 
-PROGRAM_TEXT = '''\
-#!/usr/bin/python3 -I
+PROGRAM_TEXT = f'''\
+#!{PYTHON} -I
 """Answers each datagram on a UDP port with its own text; reloads on SIGHUP."""
 
 import signal
 import socket
 import sys
 
+sys.path.append("/usr/lib/clusterware-head-agent/lib")
 from systemd.daemon import notify
 
 signal.signal(signal.SIGHUP, lambda *_: notify("STATUS=reloaded"))
@@ -44,12 +47,12 @@ UNITS: dict[str, str] = {
     "clusterware-tftpd.service": _unit("Boot files for compute nodes", "69"),
     "clusterware-dns.service": _unit("Names of compute nodes", "53", "Restart=on-failure\nRestartSec=1s"),
     "clusterware-worker@.service": _unit("Worker %i", "90%i"),
-    "httpd.service": """\
+    "httpd.service": f"""\
 [Unit]
 Description=Images over HTTP
 
 [Service]
-ExecStart=/usr/bin/python3 -I -m http.server 80 --directory /srv/store
+ExecStart={PYTHON} -I -m http.server 80 --directory /srv/store
 
 [Install]
 WantedBy=multi-user.target

@@ -22,7 +22,7 @@ class SimulationUnavailable(Exception):
 
 def prepare_simulation(work: Path) -> None:
     """Make `tests.demo.simulated_systemd` importable. Raises SimulationUnavailable."""
-    _check_packages()
+    _check_packages(work)
     if importlib.util.find_spec("dbus_fast") is None:
         sys.path.append(str(_find_library(work)))
 
@@ -36,21 +36,18 @@ def describe_bus_failure(uid: int, err: Exception) -> str:
     return f"a working dbus-daemon: {str(err) or 'it does not answer'}"
 
 
-def _check_packages() -> None:
-    installer = next(filter(shutil.which, ("apt-get", "dnf")), None)
-    missing = {}
-    if IMPORT_ERROR:
-        missing[f"PyGObject for {sys.executable}"] = "python3-gobject-base" if installer == "dnf" else "python3-gi"
-    if not shutil.which("dbus-daemon"):
-        missing["dbus-daemon"] = "dbus-daemon"
-    if not missing:
+def _check_packages(work: Path) -> None:
+    lacks_bus = not shutil.which("dbus-daemon")
+    needs = " and ".join(["PyGObject"] * bool(IMPORT_ERROR) + ["dbus-daemon"] * lacks_bus)
+    if not needs:
         return
-    needs = " and ".join(missing)
-    # A distribution builds PyGObject only for its default Python.
-    if installer and (IMPORT_ERROR is None or sys.executable == "/usr/bin/python3"):
-        needs += f". As root, run:\n  {installer} install {' '.join(missing.values())}"
-    elif installer == "dnf" and os.geteuid() != 0:
-        needs += ". On RHEL, run `make demo` once as root, which installs and compiles that"
+    for installer, script, system in (("apt-get", "apt", "debian"), ("dnf", "dnf", "rhel")):
+        if shutil.which(installer):
+            headers = (CHECKOUT / f"packaging/build-depends/{system}-bindings").read_text()
+            (work / "wanted").write_text(headers * bool(IMPORT_ERROR) + "dbus-daemon\n" * lacks_bus)
+            argv = [CHECKOUT / f"packaging/scripts/{script}-install-missing", "--print", work / "wanted"]
+            if command := subprocess.run(argv, capture_output=True, text=True, check=False).stdout.strip():
+                raise SimulationUnavailable(f"{needs}. Run this, and then the demo again:\n  sudo {command}")
     raise SimulationUnavailable(needs)
 
 
@@ -59,7 +56,7 @@ def _find_library(work: Path) -> Path:
     python = sysconfig.get_python_version()
     locked = re.search(r"(?m)^dbus-fast==(\S+)(?:.*\\\n)*.*", (CHECKOUT / "packaging/locks/dev.lock").read_text())
     assert locked is not None
-    cache = CHECKOUT / f"build/run-simulation-{python}"
+    cache = CHECKOUT / "build/run-simulation"
     for directory in (cache, CHECKOUT / f".venv/lib/python{python}/site-packages"):
         if os.path.isdir(directory / f"dbus_fast-{locked[1]}.dist-info"):
             return directory

@@ -26,7 +26,7 @@ SENSITIVE_TESTS = (
 
 
 def make_in_container(*arguments):
-    argv = ["tests/in-debian", "container", "build/debian-13", "build/debian-13-libraries", "make", *arguments]
+    argv = ["tests/in-debian", "container", "build/debian-13", "make", *arguments]
     done = subprocess.run(argv, cwd=CHECKOUT, input="", capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout[-6000:] + done.stderr
     return done.stdout
@@ -50,9 +50,9 @@ def test_a_container_leaves_out_none_of_the_tests_that_it_can_run():
 @pytest.mark.rare
 @pytest.mark.fetched("rhel-9")
 def test_on_rhel_9_the_demo_installs_and_builds_what_the_services_need(tmp_path):
-    output = rhel.run_demo(tmp_path)
+    output = rhel.run_make(tmp_path, "demo")
 
-    assert {"python3.12", "python3.12-devel", "dbus-daemon"} <= set((tmp_path / "dnf.log").read_text().split())
+    assert {"gobject-introspection-devel", "dbus-daemon"} <= set((tmp_path / "dnf.log").read_text().split())
     assert "Starting failed unit again" in output
     assert "9 of 10 requests succeeded" in output
     assert "docs/reference/supported-systems.md" in output

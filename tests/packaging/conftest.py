@@ -32,8 +32,8 @@ def boot(bare: Heads) -> Iterator[Callable[[], Head]]:
     """Return a function that boots a new head for this test."""
     made: list[Head] = []
 
-    def boot() -> Head:
-        made.append(bare.boot(f"bare{next(_NUMBERS)}"))
+    def boot(shared=()) -> Head:
+        made.append(bare.boot(f"bare{next(_NUMBERS)}", shared=shared))
         return made[-1]
 
     yield boot

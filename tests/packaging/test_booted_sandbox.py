@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.heads import Head, captive
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.layers import PYTHON
 
 pytestmark = pytest.mark.release
 
@@ -109,7 +110,7 @@ def test_code_of_somebody_elses_in_the_agent_gets_nowhere(head: Head) -> None:
     head.write("/root/.secret", "for root alone", 0o600)
     unit = head.path(f"/usr/lib/systemd/system/{UNIT}").read_text()
     other = [line for line in unit.splitlines() if not line.startswith(_NOT_TAKEN)]
-    start = f"ExecStart=/usr/bin/python3 -I /usr/local/lib/captive.py {_pid(head)} {_STATE} {head.store}"
+    start = f"ExecStart={PYTHON} -I /usr/local/lib/captive.py {_pid(head)} {_STATE} {head.store}"
     other[other.index("[Service]")] = f"[Service]\nType=oneshot\n{start}"
     head.write("/etc/systemd/system/captive.service", "\n".join(other) + "\n")
     drop_in = head.path(f"/etc/systemd/system/{UNIT}.d/50-config.conf").read_text()

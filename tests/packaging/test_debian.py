@@ -9,13 +9,11 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from agent.tls.limits import BUFFER_BYTES
 from tests.demo.throwaway import furnish
 from tests.support.booted import packages
 from tests.support.booted.installing import KEEP, QUIET, active, answering, apt, platform, state
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
-from tests.tls import tls_buffer
 
 pytestmark = pytest.mark.release
 
@@ -28,15 +26,15 @@ def installed(release: int) -> Iterator[tuple[Heads, Head]]:
     with Heads(installed=False, system=Path(f"build/debian-{release}")) as heads:
         head = heads.boot(f"debian{release}")
         platform(head, f"[files]\nroot = {head.store}\nmin_age = 1s\n")
-        furnish(head)
         apt(head, packages.current(), *KEEP)
+        furnish(head)
         yield heads, head
 
 
 def use(head: Head) -> None:
     """Do with the agent what an operator does."""
     assert (state(head)[0], active(head), answering(head)) == ("ii", ["active"] * 2, __version__)
-    assert SERVICE in head.run("cw-headctl", "services", check=False).stdout
+    wait_for(lambda: SERVICE in head.run("cw-headctl", "services", check=False).stdout, "the service to be seen")
     for action, found in (("stop", "inactive"), ("start", "active")):
         head.run("cw-headctl", "services", action, SERVICE)
         assert head.systemctl("is-active", SERVICE, check=False) == found
@@ -51,15 +49,13 @@ def use(head: Head) -> None:
 def test_the_package_works_on_debian_13() -> None:
     with installed(13) as (_, head):
         use(head)
-        modules = "PYTHONPATH=/usr/lib/clusterware-head-agent:/usr/lib/clusterware-head-agent/lib"
-        measured = head.run("env", modules, "python3.13", "-B", "-c", Path(tls_buffer.__file__).read_text())
-        assert int(measured.stdout) < 2 * BUFFER_BYTES, "this Python ignores SSLProtocol.max_size"
+        assert not list(head.path("/usr/bin").glob("python*"))
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.rare
 def test_an_upgrade_from_debian_12_to_13_keeps_the_agent() -> None:
-    """The new release has another Python. Before the next boot the agent runs on it already."""
+    """The new release has other libraries, and some of their packages have other names."""
     with installed(12) as (heads, head):
         use(head)
 
@@ -67,7 +63,6 @@ def test_an_upgrade_from_debian_12_to_13_keeps_the_agent() -> None:
 
         assert "13" in head.path("/etc/debian_version").read_text(), upgrade.stdout
         head.run(*QUIET, "apt-get", "autoremove", "--yes", timeout=300)
-        assert "python3.13" in head.run("readlink", f"/proc/{head.show(UNIT, 'MainPID')}/exe").stdout
         use(head)
         heads.power_off(head)
         heads.power_on(head)

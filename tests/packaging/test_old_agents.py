@@ -95,7 +95,7 @@ def install_both(head, current):
     platform(head, CONFIG)
     dpkg(head, packages.previous(), "--force-confold")
     head.run("dpkg", "--extract", put(head, current), "/opt/new")
-    head.run("/usr/bin/python3", "-m", "compileall", "-q", "/opt/new/usr/lib")  # Or else each command compiles it.
+    head.run("sed", "-i", "1s|#!|#!/opt/new|", "/opt/new/usr/libexec/clusterware-head-agent/cw-headctl")
 
 
 def test_each_command_works_or_says_why_not(boot, current):

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.root, pytest.mark.release]
 CHECKOUT = Path(__file__).parents[2]
 NAME = "clusterware-head-agent"
 SPEC = CHECKOUT / f"packaging/rpm/{NAME}.spec"
-_FOR_RHEL = {"python": "/usr/bin/python3.12", "zshdir": "/usr/share/zsh/site-functions"}
+_FOR_RHEL = {"zshdir": "/usr/share/zsh/site-functions"}
 
 
 @pytest.fixture(scope="module")
@@ -52,13 +52,17 @@ def test_installed_files_are_readable_for_all(root: Path) -> None:
     modes = {path: path.stat().st_mode & 0o777 for path in root.rglob("*") if not path.is_symlink()}
 
     assert set(modes.values()) == {0o644, 0o755}
-    assert {path.name for path, mode in modes.items() if mode == 0o755 and path.is_file()} == {NAME, "cw-headctl"}
+    assert {path.name for path, mode in modes.items() if mode == 0o755 and path.is_file()} == {
+        NAME,
+        "cw-headctl",
+        "python3.15",
+    }
 
 
 def test_the_programs_use_the_python_of_the_package(root: Path) -> None:
     first = (root / "usr/sbin/clusterware-head-agent").read_text().splitlines()[0]
 
-    assert first == "#!/usr/bin/python3.12 -I"
+    assert first == f"#!/usr/libexec/{NAME}/python/bin/python3.15 -I"
 
 
 def test_a_changed_configuration_is_kept(root: Path) -> None:

@@ -89,7 +89,7 @@ def test_the_sources(form, place):
 
 def test_pipx(tools, built, place):
     places = {"PIPX_HOME": f"{place}/pipx", "PIPX_BIN_DIR": f"{place}/bin", "PIPX_MAN_DIR": f"{place}/man"}
-    wheels.run(tools / "pipx", "install", "--system-site-packages", built["wheel"], **places)
+    wheels.run(tools / "pipx", "install", built["wheel"], **places)
 
     use(place / "bin")
 

@@ -12,10 +12,13 @@ from tests.packaging import wheels
 from tests.support.booted import installing
 from tests.support.heads import directory
 from tests.support.heads.head import CONFIG, UNIT, wait_for
+from tests.support.heads.layers import BUILDERS_PYTHON
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 VENV = "/opt/clusterware-head-agent"
+BASE = "/opt/python3.15"
+PYTHON = f"{BASE}/bin/python3.15"
 SERVICE = "clusterware-x.service"
 UNITS = "/usr/local/lib/systemd/system"
 
@@ -28,7 +31,9 @@ def wheelhouse(tmp_path_factory):
 @pytest.fixture
 def head(boot, wheelhouse):
     """A head with one service. pip finds the wheels without a network."""
-    head = boot()
+    head = boot(shared=[BUILDERS_PYTHON])
+    head.run("mkdir", BASE)
+    head.run("cp", "--recursive", "--no-dereference", f"{BUILDERS_PYTHON}/.", BASE, timeout=300)
     shutil.copytree(wheelhouse, head.path("/srv/wheels"))
     head.environment = ("PIP_CONFIG_FILE=/dev/null", "PIP_NO_INDEX=1", "PIP_FIND_LINKS=/srv/wheels")
     unit = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
@@ -36,10 +41,10 @@ def head(boot, wheelhouse):
     return head
 
 
-def install(head, venv=VENV, options=("--system-site-packages",)):
+def install(head, venv=VENV, extras="[systemd]", python=PYTHON):
     (wheel,) = head.path("/srv/wheels").glob("clusterware_head_agent-*.whl")
-    head.run("python3", "-m", "venv", *options, venv, timeout=300)
-    head.run(f"{venv}/bin/python", "-m", "pip", "install", f"/srv/wheels/{wheel.name}", timeout=300)
+    head.run(python, "-m", "venv", venv, timeout=300)
+    head.run(f"{venv}/bin/python", "-m", "pip", "install", f"/srv/wheels/{wheel.name}{extras}", timeout=300)
 
 
 def setup(head, venv=VENV, *, check=True):
@@ -148,17 +153,36 @@ def test_each_refusal_has_the_command_that_ends_it(head):
 
     # The environment is in a good place, but its Python is not.
     links = f"for link in {VENV}/bin/python*; do ln -sf $0 $link; done"
-    head.run("ln", "-s", "/usr/bin/python3", "/root/python3")
+    head.run("ln", "-s", PYTHON, "/root/python3")
     head.run("sh", "-c", links, "/root/python3")
     refusal(head, "/root/python3 is below /root")
-    head.run("sh", "-c", links, "/usr/bin/python3")
+    head.run("sh", "-c", links, PYTHON)
 
+    # The unit cannot execute that Python, or read its modules.
+    head.run("chmod", "go-x", PYTHON)
+    follow(refusal(head, f"cannot execute {PYTHON}"), "Run: ")
+    head.run("chmod", "-R", "go=", f"{BASE}/lib/python3.15")
+    follow(refusal(head, f"cannot read {BASE}/lib/python3.15"), "Run: ")
+    (module,) = head.path(BASE).glob("lib/python3.15/lib-dynload/_ssl.*")
+    inside = f"{BASE}/{module.relative_to(head.path(BASE))}"
+    head.run("sh", "-ec", f"mv {inside} /root/ssl.so; ln -s /root/ssl.so {inside}")
+    refusal(head, "/root/ssl.so is below /root")
+    head.run("mv", "/root/ssl.so", inside)
+
+    head.run(f"{VENV}/bin/pip", "install", "PyGObject", "systemd-python", timeout=300)
     setup(head)
     assert_supervises(head)
 
 
+def test_a_python_in_a_home_directory_is_refused(head):
+    head.run("mv", BASE, "/root/python")
+    install(head, python="/root/python/bin/python3.15")
+
+    assert "Install a Python 3.15 that runs for all users" in refusal(head, "which the agent's sandbox hides")
+
+
 def test_without_the_bindings_and_polkit_it_runs_and_says_what_to_install(head):
-    install(head, options=())
+    install(head, extras="")
     head.systemctl("mask", "--now", "polkit.service")
 
     output = setup(head).stdout
@@ -167,9 +191,9 @@ def test_without_the_bindings_and_polkit_it_runs_and_says_what_to_install(head):
     answer = head.api("GET", "/head/services")
     assert answer.status == 503
     packages, environment = re.search("`(.*)`", answer.body["reason"])[1].split(" && ")
-    assert packages == "sudo apt-get install python3-gi python3-systemd"
+    assert packages.startswith("sudo apt-get install gcc ")
 
-    head.run("sh", "-c", environment)
+    head.run("sh", "-c", environment, timeout=300)
     head.systemctl("unmask", "polkit.service")
     setup(head)
     assert_supervises(head)

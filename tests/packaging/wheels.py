@@ -5,10 +5,11 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 CHECKOUT = Path(__file__).parents[2]
-PYTHON = "/usr/bin/python3"
+PYTHON = os.path.realpath(sys.executable)
 TIMEOUT = 500
 
 
@@ -43,5 +44,5 @@ def environment(directory: Path, *requirements: str | Path, cwd: Path | None = N
 def wheelhouse(directory: Path) -> Path:
     """Build the agent's wheel, and fetch those of its libraries, for a machine without a network."""
     source = repository(directory / "source")
-    run(CHECKOUT / ".venv/bin/python", "-m", "pip", "wheel", "--wheel-dir", directory / "wheels", source)
+    run(CHECKOUT / ".venv/bin/python", "-m", "pip", "wheel", "--wheel-dir", directory / "wheels", f"{source}[systemd]")
     return directory / "wheels"

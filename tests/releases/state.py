@@ -65,7 +65,7 @@ def claims_of(token):
 def unpack_state(archive, directory):
     """Unpack only the state directory, without the 64 MB of etcd's log. Returns its path."""
     with tarfile.open(fileobj=io.BytesIO(_without_log(archive))) as tar:
-        tar.extraction_filter = getattr(tarfile, "fully_trusted_filter", None)  # Python 3.11.2 has no filters.
+        tar.extraction_filter = tarfile.fully_trusted_filter
         tar.extractall(directory)
     return directory / STATE.lstrip("/")
 

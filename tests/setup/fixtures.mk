@@ -34,18 +34,13 @@ build/software/%: | packages
 	$(say) 'Fetching $* from Debian 13, for the benchmark of roots with software'
 	@tests/setup/fetch-package $@ trixie '$(software_$*)' /usr
 
-build/sqlite-3.34: | packages
+build/sqlite-3.34: tests/setup/fetch-sqlite | packages .venv/installed
 	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'
 	@tests/setup/fetch-sqlite $@
 
 build/rhel-9: tests/setup/fetch-rhel-9 | build/sqlite-3.34 .venv/release
-	$(say) 'Fetching the Python and the GLib of RHEL 9'
+	$(say) 'Fetching the GLib of RHEL 9'
 	@tests/setup/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
-
-build/python-3.14: pygobject = conda
-build/python-%: tests/setup/fetch-python packaging/locks/dev.lock | release-packages
-	$(say) 'Fetching Python $*'
-	@tests/setup/fetch-python $@ $* $(pygobject) $(or_leave_out)
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
@@ -106,16 +101,3 @@ build/debian-12 build/debian-13: tests/setup/fetch-debian packaging/deb/control.
 build/vm-debian: tests/setup/fetch-vm | release-packages
 	$(say) 'Fetching a Debian 12 with a kernel, SELinux and firewalld'
 	@tests/setup/fetch-vm $@
-
-build/debian-13-libraries: packaging/locks/dev.lock packaging/scripts/wheels | .venv/installed
-	$(say) "Fetching the tests' libraries for Python 3.13"
-	@rm -rf $@ $@.new
-	@$(pip_install) --ignore-installed --no-compile $$(packaging/scripts/wheels 3.13) --target $@.new --requirement $<
-	@mv $@.new $@
-
-# In their own environments, because these programs need other versions of some libraries.
-build/api-tools/installed build/ansible/installed build/mutation/installed: build/%/installed: packaging/locks/%.lock
-	$(say) 'Fetching the programs of $<'
-	@/usr/bin/python3 -m venv $(@D)
-	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
-	@touch $@

@@ -1,4 +1,4 @@
-"""Measures asyncio's buffer for TLS. It also runs as a script, with the Python of a booted head."""
+"""Measures asyncio's buffer for TLS."""
 
 import asyncio
 import socket
@@ -24,7 +24,3 @@ async def largest_allocation():
         tracemalloc.stop()
     await asyncio.gather(connecting, return_exceptions=True)
     return max(trace.size for trace in traces)
-
-
-if __name__ == "__main__":
-    print(asyncio.run(largest_allocation()))

@@ -15,6 +15,7 @@ from agent.ctl.host.unit_groups import check_admin_group
 from tests.journey.page import Page
 from tests.support.documents import ROOT
 from tests.support.heads.head import AUTO_CONFIG, CONFIG, SOCKET, wait_for
+from tests.support.heads.layers import PYTHON
 from tests.vm.machine import Machine, boot
 
 pytestmark = pytest.mark.timeout(3600)
@@ -67,7 +68,9 @@ def read_process_file(head: Machine, unit: str, name: str) -> str:
 
 def find_open_ports(head: Machine) -> dict[str, str]:
     ports = "52390/tcp 52391/tcp 52392/tcp 80/tcp 67/udp 69/udp"
-    return {net: head.run(f"ip netns exec {net} python3 -S -c '{PROBE}' {net}.1 {ports} | xargs") for net in INTERFACES}
+    return {
+        net: head.run(f"ip netns exec {net} {PYTHON} -S -c '{PROBE}' {net}.1 {ports} | xargs") for net in INTERFACES
+    }
 
 
 def open_firewall(head: Machine, page: str) -> None:
@@ -249,7 +252,8 @@ def test_the_trash_expires_beside_a_chronyd_without_a_server(head: Machine) -> N
     """The agent's monotonic clock follows the machine's date here, so that `date` lets hours pass."""
     head.run("printf 'local stratum 10\\nrtcsync\\n' > /etc/chrony/chrony.conf && systemctl start chrony")
     wait_for(lambda: "Stratum         : 10" in head.run("chronyc -n tracking"), "chronyd", 300)
-    head.run("echo 'import time; time.monotonic = time.time' >> /etc/python3.11/sitecustomize.py")
+    customize = PYTHON.replace("/bin/python3.15", "/lib/python3.15/sitecustomize.py")
+    head.run(f"echo 'import time; time.monotonic = time.time' > {customize}")
     set_key(head, "trash_ttl", "3h")
     head.run(f"systemctl restart {SERVICE_UNIT} && cw-headctl database clean --yes")
 

@@ -7,10 +7,12 @@ import grp
 import pwd
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
+
+from agent.base.waiting import wait_until
 
 MAX_PENDING = 8
 """While so many look-ups of one kind are pending, no further one starts."""
@@ -57,7 +59,7 @@ class AccountNames:
         """Like `get`, for a thread."""
         lookup = self._start(number)
         if seconds := self._time_left(lookup):
-            wait([lookup.result], seconds)
+            wait_until(lookup.result.done, seconds)
         return lookup.name
 
     def _time_left(self, lookup: _Lookup) -> float:

@@ -36,6 +36,7 @@ from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 from agent.records.sqlite.store import SqliteStore
 from agent.systemd.units import UnitManager
 from agent.tls.server_tls import ServerTls
+from agent.tls.system_policy import PolicyContext
 
 log = structlog.get_logger()
 
@@ -165,7 +166,7 @@ def _site_tls(config: Config, membership: Membership) -> TlsProvider:
             "cluster. Remove endpoints, or leave the cluster first"
         )
     if config.etcd.ca is None:
-        no_trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # aiohttp would trust the system's CAs.
+        no_trust = PolicyContext(ssl.PROTOCOL_TLS_CLIENT)  # aiohttp would trust the system's CAs.
         return lambda _url: {"ssl": no_trust}
     return SiteTlsProvider(config.etcd.ca, config.etcd.certificate)
 

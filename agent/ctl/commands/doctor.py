@@ -26,6 +26,7 @@ from agent.ctl.host.host_findings import check_host_name, hung_agent_hint
 from agent.doctor.finding import (
     ETCD_VERSION_CHECK,
     OPEN_FILES_CHECK,
+    RUNTIME_CHECK,
     THIS_HEAD,
     Cause,
     Finding,
@@ -38,7 +39,7 @@ from agent.doctor.finding import (
 
 _SCAN_TIMEOUT = 3.0
 """Seconds. The result of a longer scan is in the next report."""
-_ALWAYS_SHOWN = (OPEN_FILES_CHECK, ETCD_VERSION_CHECK)
+_ALWAYS_SHOWN = (OPEN_FILES_CHECK, ETCD_VERSION_CHECK, RUNTIME_CHECK)
 """The checks whose findings are of interest even if they are ok."""
 
 

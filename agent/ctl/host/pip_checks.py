@@ -8,6 +8,7 @@ import shutil
 import stat
 import subprocess
 import sys
+import sysconfig
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import reduce
@@ -25,7 +26,14 @@ from agent.ctl.host.pip_setup import find_python
 from agent.ctl.host.storage_directories import is_root_controlled
 
 _SUGGESTED_ENVIRONMENT = f"/opt/{AGENT_UNIT}"
-_PRINT_PATHS = "import agent.app.daemon, json, sys; print(json.dumps([agent.__path__[0], *sys.path]))"
+_INSTALL_PYTHON = "Install a Python 3.15 that runs for all users, such as in /opt, and make the environment with that"
+_SHARED_PREFIXES = (Path("/usr"), Path("/usr/local"), Path("/opt"))
+_PRINT_PATHS = """
+import agent.app.daemon, json, re, sys
+mapped = re.findall(r" r-xp .* (/.*)", open("/proc/self/maps").read())
+print(json.dumps([agent.__path__[0], sys.path, [*mapped, json.__file__]]))
+"""
+"""Prints the agent's directory, the search path, and files of the interpreter: its libraries, and one module."""
 
 
 def find_problem() -> Text | None:
@@ -76,22 +84,36 @@ def _follow_links(path: Path) -> Iterator[Path]:
 
 
 def _code_problem() -> Text | None:
-    """Check all code that the unit would load. Its Python ignores PYTHONPATH and the packages of a user."""
+    """Check all code that the unit would load. Its Python gets no PYTHONPATH, LD_LIBRARY_PATH or user's packages."""
     words = [str(find_python()), "-I", "-B", "-c", _PRINT_PATHS]
-    done = subprocess.run(words, capture_output=True, text=True, errors="replace", check=False)
+    done = subprocess.run(words, capture_output=True, text=True, errors="replace", check=False, env={})
     if done.returncode:
         why = done.stderr.strip().rpartition("\n")[2]
         return _with_reinstall_command(f"{find_python()} alone cannot load the agent ({why})")
-    package, *search_path = map(Path, json.loads(done.stdout.splitlines()[-1]))
-    if package.resolve() != PACKAGE.resolve():
+    package, *lists = json.loads(done.stdout.splitlines()[-1])
+    search_path, interpreter = ([Path(path) for path in paths] for paths in lists)
+    if Path(package).resolve() != PACKAGE.resolve():
         return _with_reinstall_command(f"{find_python()} alone loads {package}, not {PACKAGE}")
+    if problem := _first(map(sandbox_problem, interpreter)):
+        return Message("{}. {}", problem, _INSTALL_PYTHON)
     if problem := _first(map(sandbox_problem, search_path)):
         return _with_reinstall_command(problem)
     own = [find_python(), PACKAGE]
     if sys.prefix != sys.base_prefix:
         own += [Path(sys.prefix, "pyvenv.cfg"), find_python().parent]
         own += [path for path in search_path if path.is_relative_to(sys.prefix)]
-    return _first(map(change_problem, dict.fromkeys([*own, *search_path]))) or _first(map(read_problem, own))
+    own += interpreter
+    return (
+        _first(map(change_problem, dict.fromkeys([*own, *search_path])))
+        or _first(map(read_problem, own))
+        or _execute_problem(find_python().resolve())
+    )
+
+
+def _execute_problem(python: Path) -> Text | None:
+    if python.stat().st_mode & stat.S_IXOTH:
+        return None
+    return Message("the user {} cannot execute {}. Run: {}", AGENT_USER, python, _open_command(python, python))
 
 
 def change_problem(top: Path) -> Text | None:
@@ -145,6 +167,9 @@ def _tree_to_repair(path: Path, top: Path) -> Path | None:
     """Return the tree of which `path` is a part. None for a directory above, which has other things too."""
     if sys.prefix != sys.base_prefix and path.resolve().is_relative_to(Path(sys.prefix).resolve()):
         return Path(sys.prefix)
+    base = Path(sys.base_prefix).resolve()
+    if base not in _SHARED_PREFIXES and path.resolve().is_relative_to(base):
+        return base
     if path.is_relative_to(top):
         return top.resolve()
     return None
@@ -162,10 +187,12 @@ def _walk(top: Path) -> Iterator[Path]:
 
 
 def _with_reinstall_command(problem: Text) -> Message:
-    python = Path(sys.base_prefix, "bin", f"python{sys.version_info.major}.{sys.version_info.minor}")
+    python = Path(sys.base_prefix, "bin", f"python{sysconfig.get_python_version()}").resolve()
+    if sandbox_problem(python):
+        return Message("{}. {}", problem, _INSTALL_PYTHON)
     place = _SUGGESTED_ENVIRONMENT
     commands = [
-        ["/usr/bin/python3" if sandbox_problem(python) else str(python), "-m", "venv", "--system-site-packages", place],
+        [str(python), "-m", "venv", "--system-site-packages", place],
         [f"{place}/bin/pip", "install", _source()],
         [f"{place}/bin/cw-headctl", "setup"],
     ]

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import shlex
 import threading
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from agent.base.waiting import wait_until
 from agent.config import Config
 from agent.config.system_files import SERVICE_UNIT, read_drop_ins
 from agent.doctor.disk_findings import silent_disk
@@ -25,9 +25,7 @@ def list_unfinished(calls: Sequence[Callable[[], object]]) -> list[bool]:
     threads = [threading.Thread(target=call, daemon=True) for call in calls]
     for thread in threads:
         thread.start()
-    deadline = time.monotonic() + _TIMEOUT
-    for thread in threads:
-        thread.join(max(0.0, deadline - time.monotonic()))
+    wait_until(lambda: not any(thread.is_alive() for thread in threads), _TIMEOUT)
     return [thread.is_alive() for thread in threads]
 
 

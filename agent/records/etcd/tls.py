@@ -13,6 +13,7 @@ from agent.base.errors import Unavailable
 from agent.tls.client_contexts import member_context, own_etcd_context, server_name
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.tls.system_policy import PolicyContext
 
 PROXY_PATH = "/api/v1/database/etcd"
 """The path at which another head's agent forwards requests to its member (`agent.cluster.etcd_member.peer_routes`)."""
@@ -88,7 +89,7 @@ class SiteTlsProvider:
         return {"ssl": self._context}
 
     def _load_context(self) -> ssl.SSLContext:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context = PolicyContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.load_verify_locations(self._ca_file)
         if self._certificate_file is not None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from agent.base.host.distribution import BINDINGS, Interpreter, bindings_command, find_packages
 
-VENV = Interpreter("/opt/a b/bin/python", "3.12", True, "/opt/a b", sees_system_packages=True, has_pip=True)  # noqa: FBT003
+VENV = Interpreter("/opt/a b/bin/python", True, "/opt/a b", sees_system_packages=True, has_pip=True)  # noqa: FBT003
 DEBIAN, RHEL = find_packages(["ubuntu", "debian"]), find_packages(["rocky", "rhel", "centos", "fedora"])
 
 
@@ -27,7 +27,7 @@ def test_an_isolated_environment_is_opened_to_the_distributions_packages():
 
 def test_another_python_compiles_them():
     headers, pip = advised(replace(VENV, is_distributions=False), RHEL).split(" && ")
-    assert "python3.12-devel" in headers.split()
+    assert "gobject-introspection-devel" in headers.split()
     assert shlex.split(pip) == ["/opt/a b/bin/python", "-m", "pip", "install", *BINDINGS]
 
 

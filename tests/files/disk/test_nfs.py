@@ -20,7 +20,7 @@ def test_files_are_uploaded_copied_listed_removed_restored_and_expire_on_nfs(tmp
         tmp_path / "disk",
         f"""
         tests/files/disk/nfs.sh {ROOT}/build/nfs /mnt/head/store /mnt/other
-        LD_LIBRARY_PATH={ROOT}/build/sqlite-3.34 PYTHON -B -m tests.files.disk.nfs_store
+        LD_PRELOAD={ROOT}/build/sqlite-3.34/libsqlite3.so.0 PYTHON -B -m tests.files.disk.nfs_store
         """,
     )
 

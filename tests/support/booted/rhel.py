@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
 from tests.support.booted import packages
 from tests.support.heads import Head, Heads
+from tests.support.heads.head import UNIT
 from tests.support.heads.layers import CHECKOUT
 
 VERSIONS = CHECKOUT / "build/rhel-9"
@@ -22,7 +24,6 @@ case " $* " in
 *" repolist "*) printf '%s\\n' 'appstream  AppStream  enabled' 'crb-debug  CRB  disabled' 'crb  CRB  disabled' ;;
 *) echo "$*" >> "$DNF_LOG" ;;
 esac
-case " $* " in *" python3.12 "*) ln -sf "$PYTHON_3_12" "${0%/*}" ;; esac
 """
 _ENTER = """
 mount --bind "$0/os-release" /etc/os-release
@@ -30,8 +31,8 @@ mount --bind "$0/bin/python3" /usr/bin/python3
 """
 _BUILD = """
 mount --mkdir -t tmpfs -o noexec none "$0/noexec"
-TMPDIR="$0/noexec" make rpm
-make install "DESTDIR=$0/installed"
+TMPDIR="$0/noexec" make rpm FOREIGN_OPENSSL=1
+make install FOREIGN_OPENSSL=1 "DESTDIR=$0/installed"
 """
 
 
@@ -60,22 +61,24 @@ def build() -> Path:
 
 
 def boot(run: Heads, name: str) -> Head:
-    """Boot a head that has RHEL 9's two Pythons, and none of Debian's."""
+    """Boot a head that has RHEL 9's Python instead of Debian's, and gives its libraries to the agent."""
     head = run.boot(name, shared=[VERSIONS])
     head.run("mount", "--bind", "--mkdir", str(VERSIONS), MOUNTED)
-    head.run("ln", "-sf", f"{MOUNTED}/python3.12/bin/python3.12", "/usr/bin/python3.12")
+    libraries = f"LD_LIBRARY_PATH={MOUNTED}/lib GI_TYPELIB_PATH={MOUNTED}/lib/girepository-1.0"
+    head.write(f"/usr/lib/systemd/system/{UNIT}.d/rhel.conf", f"[Service]\nEnvironment={libraries}\n")
     head.run("ln", "-sf", f"{MOUNTED}/python3.9/bin/python3.9", "/usr/bin/python3")
     head.path("/etc/os-release").unlink()
     head.write("/etc/os-release", _OS_RELEASE)
     return head
 
 
-def run_demo(work: Path) -> str:
-    """Run `make demo` in a new copy of the checkout, and return its output. `work` gets dnf.log."""
+def run_make(work: Path, target: str) -> str:
+    """Run `make` in a new copy of the checkout, and return its output. `work` gets dnf.log. Raises RuntimeError."""
     tree = work / "checkout"
     tree.mkdir()
-    subprocess.run(["cp", "-r", "agent", "packaging", "tests", "Makefile", tree], cwd=CHECKOUT, check=True)
-    return _run(work, tree, "make demo")
+    shutil.copytree(CHECKOUT / "tests", packages.current_tree(tree) / "tests", symlinks=True)
+    shutil.rmtree(tree / "build")
+    return _run(work, tree, f"make {target}")
 
 
 def _run(work: Path, tree: Path, commands: str) -> str:
@@ -86,7 +89,9 @@ def _run(work: Path, tree: Path, commands: str) -> str:
         "PATH": str(work / "bin"),
         "PKG_CONFIG_PATH": str(VERSIONS / "glib/lib/pkgconfig"),
         "DNF_LOG": str(work / "dnf.log"),
-        "PYTHON_3_12": str(VERSIONS / "python3.12/bin/python3.12"),
+        "PYTHON": sys.executable,
+        "LD_LIBRARY_PATH": str(VERSIONS / "lib"),
+        "GI_TYPELIB_PATH": str(VERSIONS / "lib/girepository-1.0"),
         "MAKEFLAGS": "",  # Those of `make test-release`.
     }
     argv = ["unshare", "--mount", "sh", "-ec", _ENTER + commands, str(work)]
@@ -101,7 +106,7 @@ def _link_programs(directory: Path) -> None:
     directory.mkdir()
     programs = {path.name: path for place in ("/usr/sbin", "/usr/bin") for path in Path(place).iterdir()}
     for name, path in programs.items():
-        if not name.startswith(("apt", "dpkg", "dnf", "etcd", "python", "pip")):
+        if not name.startswith(("apt", "dpkg", "dnf", "etcd", "python", "pip", "patchelf")):
             (directory / name).symlink_to(path)
     scripts = {"dnf": _DNF, "python3": f'#!/bin/sh\nexec "{VERSIONS}/python3.9/bin/python3.9" "$@"\n'}
     for name, text in scripts.items():

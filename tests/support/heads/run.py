@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sysconfig
+import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -12,13 +12,12 @@ from pathlib import Path
 from types import TracebackType
 from uuid import uuid4
 
-from tests.support.heads import compile_cache, keeper, layers
+from tests.support.heads import keeper, layers
 from tests.support.heads.head import Head
 from tests.support.heads.network import Network
 
 PLACE = Path("/run/heads")
 """The files of a run, in the keeper's own /run."""
-_COMPILED = layers.CHECKOUT / "build/compiled-for-heads"
 
 
 @dataclass(slots=True)
@@ -130,10 +129,6 @@ class Heads:
             head.mount_tmpfs(head.store, store_size)
         if self.installed:
             head.mount_tmpfs("/var/lib/clusterware-head-agent", state_size)
-        elif self.system == Path("/"):
-            head.write(f"{sysconfig.get_path('stdlib')}/sitecustomize.py", Path(compile_cache.__file__).read_text())
-            _COMPILED.mkdir(parents=True, exist_ok=True)
-            head.mount_bind(_COMPILED, Path(compile_cache.DIRECTORY))
         if self.coverage:
             head.mount_bind(self.coverage, layers.MEASURED)
         for directory in shared:
@@ -187,7 +182,7 @@ class Heads:
         if Path("/run/systemd/system").is_dir():
             argv = ["systemd-run", "--scope", "--quiet", "--collect", "--property=Delegate=yes", *argv]
         self._keeper = subprocess.Popen(
-            [*argv, "/usr/bin/python3", "-I", keeper.__file__, f"{os.getpid()}.{uuid4().hex[:8]}"],
+            [*argv, sys.executable, "-I", keeper.__file__, f"{os.getpid()}.{uuid4().hex[:8]}"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
