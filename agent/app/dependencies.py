@@ -1,7 +1,5 @@
 """What the agent needs in order to work. GET /readyz, the doctor and the metrics report each."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from agent.base.jobs.dependency import Dependency
@@ -35,7 +33,7 @@ def list_dependencies(
 
     def database_todo() -> Text | None:
         if isinstance(records, EtcdStore) and records.is_full:
-            return Message("free space with `{}`", ctl("database", "clean"))
+            return Message(t"free space with `{ctl('database', 'clean')}`")
         return UNSUPPORTED_SQLITE and "install a newer SQLite, then restart the agent"
 
     dependencies = (

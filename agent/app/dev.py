@@ -1,7 +1,5 @@
 """`clusterware-head-agent --dev`: the real agent in the foreground, as any user, with everything in one directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex
@@ -32,7 +30,7 @@ _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 _SERVICES: dict[SystemdAccess, Text] = {
     SystemdAccess.USER: "those of your own systemd (systemctl --user)",
     SystemdAccess.READ_ONLY: "those of the system, read-only: you have no systemd of your own on D-Bus",
-    SystemdAccess.NONE: Message("none: {}; {}", NO_SYSTEMD, SIMULATION_HINT),
+    SystemdAccess.NONE: Message(t"none: {NO_SYSTEMD}; {SIMULATION_HINT}"),
 }
 
 RunDaemon = Callable[[Path, LiveConfig, Signals, Callable[[], None]], int]
@@ -155,7 +153,7 @@ def _format_requests(config: Config, mode: Mode) -> list[str]:
 
 def _describe_services(systemd: SystemdAccess) -> Text:
     if IMPORT_ERROR and systemd is not SystemdAccess.NONE:
-        return Message("none: they need PyGObject. Run: {}", local_bindings_command())
+        return Message(t"none: they need PyGObject. Run: {local_bindings_command()}")
     return _SERVICES[systemd]
 
 

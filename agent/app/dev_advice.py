@@ -1,7 +1,5 @@
 """Translates the commands in advice for an agent with --dev, which has no units, no user and no installed files."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from functools import partial, reduce
@@ -13,7 +11,7 @@ from agent.config.mode import DEV_ETCD_LOG, SystemdAccess, for_user_units
 from agent.config.sections import StateConfig
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT
 
-_RESTART = Message("stop the agent, and start it again")
+_RESTART = Message(t"stop the agent, and start it again")
 
 Words = tuple[str, ...]
 
@@ -23,14 +21,14 @@ def adapt_command(directory: Path, systemd: SystemdAccess, given: Command) -> Co
     if given.words[0] == "apt-get":  # The rest of the line masks a unit of the system.
         return replace(given, chained=()) if systemd is SystemdAccess.NONE else given
     if given.words[:2] == ("find", "/etc/ssh"):
-        return Message("delete {} in the agent's directory, {}", SSH_KEY, _RESTART)
+        return Message(t"delete {SSH_KEY} in the agent's directory, {_RESTART}")
     if given.words == ("clusterware-head-agent", "--check-config"):
         return ctl("config", "check", on=given.on)
     given = given.rewrite(partial(_replace_installed_names, directory))
     steps = [given.words, *(chained.words for chained in given.chained)]
     if any(map(_needs_restart, steps)):
         others = [Command(words, given.on, given.root) for words in steps if not _needs_restart(words)]
-        return Message("{}, then {}", reduce(Command.then, others), _RESTART) if others else _RESTART
+        return Message(t"{reduce(Command.then, others)}, then {_RESTART}") if others else _RESTART
     if _names_own_unit(given.words):
         return _adapt_unit_command(directory, given)
     return for_user_units(given) if systemd is SystemdAccess.USER else given
@@ -67,6 +65,6 @@ def _adapt_unit_command(directory: Path, given: Command) -> Command | Message:
         case ("systemctl", "status", *_):
             return command("pgrep", "-af", "agent --dev", on=given.on)
         case ("systemctl", "stop" | "mask", *_):
-            return Message("stop the agent")
+            return Message(t"stop the agent")
         case _:
             return given

@@ -1,7 +1,5 @@
 """The directory of `clusterware-head-agent --dev`: its lock, its SSH key, its ports, and its configuration."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -4,8 +4,6 @@ systemd starts the agent again as long as a connection is in the backlog, even o
 FlushPending= is no alternative: it would also drop the connections that wait for a restart.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 
@@ -31,7 +29,7 @@ def refuse_pending_connections(reason: Message) -> None:
 
     Never waits for a client. Does nothing once the server has taken the sockets.
     """
-    response = _build_response(Message("the agent cannot start: {}", reason))
+    response = _build_response(Message(t"the agent cannot start: {reason}"))
     for fd in sd_daemon.listen_fds():
         with suppress(OSError), socket.socket(fileno=fd) as listener:
             listener.settimeout(0)

@@ -1,7 +1,5 @@
 """Metrics of the agent itself."""
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -1,7 +1,5 @@
 """Probes the disks and the journal, which do not report it when they hang."""
 
-from __future__ import annotations
-
 import structlog
 
 from agent.app.findings import check_journal
@@ -40,7 +38,7 @@ class PartWatch:
         for disk in self._disks.probed:
             if disk in hanging and disk not in self._logged_disks:
                 log.error(
-                    "Disk does not answer", reason=str(disk.problem), todo=Worded(Message("run `{}`", ctl("status")))
+                    "Disk does not answer", reason=str(disk.problem), todo=Worded(Message(t"run `{ctl('status')}`"))
                 )
             elif disk in self._logged_disks and disk not in hanging:
                 log.info("Disk answers again", directory=str(disk.directory))

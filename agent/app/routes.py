@@ -1,7 +1,5 @@
 """The configuration that this agent uses."""
 
-from __future__ import annotations
-
 from agent.app.wire import SHOW_CONFIG
 from agent.config import LiveConfig
 from agent.config.description import Setting, describe

@@ -1,7 +1,5 @@
 """Keeps the names of the heads on the disk, so that the journal has them also without their records."""
 
-from __future__ import annotations
-
 from agent.base.state_file import PersistentState, StateSaver, read_or_empty
 from agent.log.head_names import HeadNames
 

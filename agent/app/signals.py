@@ -1,7 +1,5 @@
 """The signals of the daemon's process. This module needs only the standard library."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

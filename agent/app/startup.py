@@ -4,8 +4,6 @@ systemd before version 254 cannot increase the delay between restarts (RestartSt
 standard library, because a crash may happen while the agent loads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

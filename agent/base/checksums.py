@@ -1,12 +1,8 @@
 """Checksums of files, as an object has them in `chksum`: `sha256:` or `sha1:`, and hexadecimal digits."""
 
-from __future__ import annotations
-
 import hashlib
 import re
-from typing import NamedTuple
-
-from typing_extensions import override
+from typing import NamedTuple, override
 
 from agent.base.text.forms import strip_text, unquote
 

@@ -1,7 +1,5 @@
 """The time. Code takes a `Clock`, so that tests can control it."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Expected errors. `agent.web.response.envelope` maps them to HTTP statuses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, ClassVar, Self
 

@@ -1,7 +1,5 @@
 """Asks a part whether it answers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from concurrent.futures import Future

@@ -1,16 +1,13 @@
 """State that outlives the process: small JSON files on this head's disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Protocol, TypeVar
+from typing import Annotated, Any, Protocol, override
 
 import msgspec
 from msgspec import Meta
-from typing_extensions import override
 
 from agent.base.api.json_codec import JSON_ERRORS, encode_json
 from agent.base.disks.disks import Disks
@@ -18,8 +15,6 @@ from agent.base.disks.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops, Pause
 from agent.base.threads import Threads
-
-T = TypeVar("T")
 
 _RETRY_INTERVAL = 60.0
 
@@ -80,11 +75,11 @@ class JsonStateFile(PersistentState):
             raise Unavailable(f"cannot read {self._path}: {err}") from err
 
 
-async def read_or_empty(file: PersistentState, shape: type[T]) -> T:
+async def read_or_empty[T](file: PersistentState, shape: type[T]) -> T:
     """Return the typed content. A file that is missing, unreadable or invalid counts as `{}`."""
     try:
         return msgspec.convert(await file.read() or {}, shape)
-    except (Unavailable, msgspec.ValidationError):
+    except Unavailable, msgspec.ValidationError:
         return msgspec.convert({}, shape)
 
 

@@ -4,22 +4,15 @@ asyncio's own threads are few, all features share them, and the process waits fo
 `asyncio.to_thread` is only for computing. Work on files goes to a disk of `agent.base.disks.disks`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.base.waiting import wait_until
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _IDLE_TIMEOUT = 2.0
 """Seconds after which a thread without work ends."""
@@ -40,13 +33,13 @@ class Threads(Executor):
         self._started = 0
         self._idle = 0
 
-    def run(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+    def run[**P, T](self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
         """Start `work` as `asyncio.to_thread` does. Cancelling the result cancels work that has not started."""
         in_context = partial(contextvars.copy_context().run, partial(work, *args, **kwargs))  # For the request's ID.
         return asyncio.get_running_loop().run_in_executor(self, in_context)
 
     @override
-    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         result: Future[T] = Future()
         result.add_done_callback(self._forget)
         with self._changed:

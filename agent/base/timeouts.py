@@ -1,7 +1,5 @@
 """A timeout that ends on evidence, instead of at a fixed time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Makes the boot directory agree with the plans. All methods block, and raise OSError."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os

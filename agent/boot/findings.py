@@ -1,7 +1,5 @@
 """Whether nodes can boot from this head what the records say."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -31,22 +29,21 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         return [_report_error(outcome.error.message, root, is_own=isinstance(outcome.error, DirectoryError))]
     update, findings = outcome.update, []
     if update.overlaps_store:
-        detail = Message("{} is not kept up to date: by a symbolic link, it overlaps the file store", root)
+        detail = Message(t"{root} is not kept up to date: by a symbolic link, it overlaps the file store")
         return [failed(CHECK, THIS_HEAD, detail, "change that link, or [boot] directory", cause="boot-overlap")]
     if update.foreign:
-        detail = Message("{} is not kept up to date: the agent has not made {}", root, join_some(update.foreign))
+        detail = Message(t"{root} is not kept up to date: the agent has not made {join_some(update.foreign)}")
         todo: Text = "move that out of the directory, or change [boot] directory"
         return [failed(CHECK, THIS_HEAD, detail, todo, cause="boot-foreign", items=update.foreign)]
     if update.closed:
         items = [escape_non_utf8(str(path)) for path in update.closed]
         chmod = command("chmod", "o+x", *update.closed, root=True)
         detail = Message(
-            "the web server may be unable to read the boot sets: not all users may enter {}", Path(items[0])
+            t"the web server may be unable to read the boot sets: not all users may enter {Path(items[0])}"
         )
         todo = Message(
-            "unless it has access already, admit its user: `{}`. Without ACLs, admit all users: `{}`",
-            update.admit_command,
-            chmod,
+            t"unless it has access already, admit its user: `{update.admit_command}`. Without ACLs, admit all "
+            t"users: `{chmod}`"
         )
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
@@ -59,8 +56,8 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
     for (*_, condition), group in groups.items():
         findings.append(_report_sets(group, condition))
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
-        detail = Message("the cmdline of {} has {}, but there is no image", join_some(names), "${image-url}")
-        todo = Message("see `{}`, and set an image or another cmdline", ctl("bootconfigs", "show", *operands(names[0])))
+        detail = Message(t"the cmdline of {join_some(names)} has {'${image-url}'}, but there is no image")
+        todo = Message(t"see `{ctl('bootconfigs', 'show', *operands(names[0]))}`, and set an image or another cmdline")
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-no-image", items=names))
     return findings or [ok(CHECK, THIS_HEAD, _count_sets(update.states))]
 
@@ -79,31 +76,27 @@ def _may_wait(state: SetState, outcome: RoundResult) -> bool:
 
 def _report_error(error: Message, root: Path, *, is_own: bool) -> Finding:
     if not is_own:
-        detail = Message("the boot directory is not kept up to date: {}", error)
+        detail = Message(t"the boot directory is not kept up to date: {error}")
         return warning(CHECK, THIS_HEAD, detail, "solve that problem first", cause="boot-not-updated")
     # systemd lets the agent write only to the directory that was there at its start.
     fix = ctl("config", "apply", root=True).then(command("chown", "-Rh", f"{AGENT_USER}:", root))
     fix = fix.then(command("chmod", "-R", "u+rwX", root)).then(systemctl("restart", AGENT_UNIT))
-    todo = Message(
-        "check its disk with `{}`. If that has room and is writable, run `{}`", command("df", "-h", root), fix
-    )
+    todo = Message(t"check its disk with `{command('df', '-h', root)}`. If that has room and is writable, run `{fix}`")
     return failed(CHECK, THIS_HEAD, error, todo, cause="boot-unwritable", items=[as_item(error)])
 
 
 def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
     labels = sorted({label for labels in by_name.values() for label in labels})
     items = [escape_non_utf8(str(label.path)) for label in labels]
+    share = f" (1 of {len(labels)} wrong labels)" if len(labels) > 1 else ""
     detail = Message(
-        "SELinux may keep the web server from serving {}: {} has the type {}{}",
-        join_some(sorted(by_name)),
-        Path(items[0]),
-        labels[0].type,
-        f" (1 of {len(labels)} wrong labels)" if len(labels) > 1 else "",
+        t"SELinux may keep the web server from serving {join_some(sorted(by_name))}: {Path(items[0])} has the type "
+        t"{labels[0].type}{share}"
     )
     fix = relabel_command(labels)
-    todo = Message("correct the labels: `{}`", fix)
+    todo = Message(t"correct the labels: `{fix}`")
     if any(label.needs_rule for label in labels):
-        todo = Message("{}. If you have a rule of your own for that directory, run only restorecon", todo)
+        todo = Message(t"{todo}. If you have a rule of your own for that directory, run only restorecon")
     return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 
@@ -112,17 +105,18 @@ def _report_sets(group: Sequence[tuple[str, BootProblem]], condition: SetConditi
     cause = group[0][1].cause
     is_outside = group[0][1].is_outside
     reasons = join_some([f"{name} ({problem.reason})" for name, problem in group])
-    todo: Text = Message("see `{}`, and correct that field", ctl("bootconfigs", "show", *operands(names[0])))
+    todo: Text = Message(t"see `{ctl('bootconfigs', 'show', *operands(names[0]))}`, and correct that field")
     fix = None
     if cause is BootCause.PRIVATE:
         fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
-        todo = Message("let the web server read it: `{}`", fix)
+        todo = Message(t"let the web server read it: `{fix}`")
     elif is_outside:
         todo = "a boot set has only files of the store. Upload that file, or mount its directory in the store"
     elif cause is BootCause.FILE:
         todo = "upload the file again, unless the finding about that file names a head with a good copy"
     elif cause is BootCause.AWAITED:
-        todo = Message("wait for it with `{}`", ctl("bootconfigs", "set", "--wait", *operands(names[0])))
+        wait = ctl("bootconfigs", "set", "--wait", *operands(names[0]))
+        todo = Message(t"wait for it with `{wait}`")
     is_bootable = condition in (SetCondition.WHOLE, SetCondition.UNVERIFIED)
     if condition is SetCondition.UNVERIFIED and cause is BootCause.AWAITED:  # It may be the current set.
         detail = f"nodes get an unverified boot set of {reasons}"

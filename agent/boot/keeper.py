@@ -1,11 +1,8 @@
 """Keeps the boot directory up to date, and tells what it serves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 from msgspec import Struct
@@ -33,7 +30,6 @@ from agent.records.record_store import RecordStore
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 FindFaults = Callable[[Set[str]], Awaitable[Mapping[str, BootProblem]]]
 MakeReadable = Callable[[str], Awaitable[bool]]
 
@@ -64,7 +60,7 @@ class BootDisk:
         """End the thread when its work is done."""
         self._thread.shutdown()
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Do work on the directory, after all earlier work. Raises DirectoryError and DirectoryHangs."""
         try:
             self._disk.require_answering()
@@ -73,7 +69,7 @@ class BootDisk:
             raise DirectoryHangs(err.message) from err
         except OSError as err:
             place = Path(err.filename2 or err.filename or self.directory.root)
-            raise DirectoryError(Message("cannot update the boot directory: {}: {}", place, err.strerror)) from err
+            raise DirectoryError(Message(t"cannot update the boot directory: {place}: {err.strerror}")) from err
 
     async def list_references(self) -> Set[str]:
         """Return no name."""

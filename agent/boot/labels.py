@@ -1,7 +1,5 @@
 """Finds the SELinux labels that keep a web server from a boot set, and the commands that correct them."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable

@@ -4,8 +4,6 @@ compute -> .sets/ID, and ID begins with the tag of `compute`
 .sets/ID/boot.ipxe, and the links kernel, initramfs and image
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """From the records to the set that each boot configuration needs, and its script for iPXE. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

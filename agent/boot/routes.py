@@ -1,7 +1,5 @@
 """Which boot sets are active: the route on which heads report that, and the one with the answers of all."""
 
-from __future__ import annotations
-
 from agent.boot.survey import SetSurvey
 from agent.boot.wire import LIST_SETS, SERVED_SETS, ServedSets, SetHeads
 from agent.web.request.context import RequestContext, Result

@@ -1,7 +1,5 @@
 """Finds files that no node can boot. What only looks wrong is a warning of `agent.images.validation`."""
 
-from __future__ import annotations
-
 import os
 
 from agent.boot.plan import BootCause, BootProblem

@@ -1,7 +1,5 @@
 """Whether the web server may enter a directory, and the POSIX ACL (acl(5)) that admits it. All functions block."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Sequence
 from pathlib import Path

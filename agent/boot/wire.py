@@ -1,7 +1,5 @@
 """The answers about the sets in the boot directories."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from agent.base.api.endpoint import Endpoint

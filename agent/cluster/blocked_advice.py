@@ -1,7 +1,5 @@
 """While this head cannot write, no finding recommends a command that needs a write. Pure functions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.base.text.advice import CTL, Command, Message
@@ -24,7 +22,7 @@ _WRITING_COMMANDS = (
     ("bootconfigs", "rollback"),
     *((kind, verb) for kind in ("images", "bootconfigs", "repos") for verb in ("add", "set", "rm")),
 )
-_LATER = Message("the next step needs a database that accepts changes, so first solve the finding about that")
+_LATER = Message(t"the next step needs a database that accepts changes, so first solve the finding about that")
 
 
 def postpone_writes(finding: Finding) -> Finding:

@@ -1,7 +1,5 @@
 """Builds the changes of this head's membership, and the care of its etcd member and its CA."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.base.host.addresses import own_subnets

@@ -1,7 +1,5 @@
 """Compares the clocks while the database has no quorum. A wrong clock makes the heads refuse each other."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
@@ -39,10 +37,8 @@ class ClockCheck:
             found = await self._find_wrong_clock()
             self.problem = (
                 Message(
-                    "the database has no quorum. {} runs, but {}. First {}",
-                    head(found.subject, "Head "),
-                    found.description,
-                    found.advice,
+                    t"the database has no quorum. {head(found.subject, 'Head ')} runs, but {found.description}. "
+                    t"First {found.advice}"
                 )
                 if found
                 else None

@@ -1,7 +1,5 @@
 """The doctor's checks of the database. `voter_findings.py` judges the etcd members."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -265,7 +263,7 @@ def check_etcd_version(versions: MemberVersions) -> list[Finding]:
         return [warning(ETCD_VERSION_CHECK, THIS_HEAD, detail, todo, cause="etcd-upgraded-early")]
     if parse_version(installed) > parse_version(running) > ():
         restart = ctl("heads", "ok-to-stop", "--quorum-only", "--wait", "300").then(systemctl("restart", ETCD_UNIT))
-        note = Message("etcd {} is installed, and {} still runs. To restart it: `{}`", installed, running, restart)
+        note = Message(t"etcd {installed} is installed, and {running} still runs. To restart it: `{restart}`")
         return [ok(ETCD_VERSION_CHECK, THIS_HEAD, note)]
     return []
 
@@ -278,9 +276,9 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         first: Text = "start the other voters"
         if facts.uses_site_etcd:
             first = Message(
-                "check the members of the site's etcd, and the network to them: {}", ", ".join(facts.endpoints)
+                t"check the members of the site's etcd, and the network to them: {', '.join(facts.endpoints)}"
             )
-        todo = Message("{}; {}", first, RECOVER)
+        todo = Message(t"{first}; {RECOVER}")
         if facts.is_majority_running:
             todo = Message.of(advise_running_heads(facts.peer_port), NO_RECOVERY)
         return [failed("database", name, detail, todo, cause=Cause.NO_QUORUM)]
@@ -290,10 +288,10 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
     if not facts.uses_site_etcd and facts.size > 0.8 * _QUOTA:
         detail = f"it has {format_bytes(facts.size)}, and refuses writes from {format_bytes(_QUOTA)} on"
         clean, line = FindingAction("Clean", "POST", "/database/clean"), ctl("database", "clean")
-        todo = Message("free space with `{}`", line)
+        todo = Message(t"free space with `{line}`")
         found = [warning("database", name, detail, todo, clean, cause="database-nearly-full", command=line)]
     if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE:
         detail = f"it is {format_duration(facts.copy_age)} old. This head uses it if it starts before the others"
-        todo = Message("check whether the disk of the state directory is full or hangs; see `{}`", AGENT_JOURNAL)
+        todo = Message(t"check whether the disk of the state directory is full or hangs; see `{AGENT_JOURNAL}`")
         found.append(warning("database", "copy on this head's disk", detail, todo, cause="copy-outdated"))
     return found

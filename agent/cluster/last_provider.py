@@ -3,8 +3,6 @@
 What only one head is meant to provide is no obstacle: to wait would not help.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple
@@ -43,16 +41,15 @@ def find_last_boot_set(uid: str, sets: Iterable[SetHeads], shutting_down: Collec
         if [other for other in boot_set.in_force if other not in leaving] != [uid]:
             continue
         if boot_set.behind:
+            show = ctl("bootconfigs", "show", *operands(boot_set.name))
             reason = Message(
-                "no other head serves the boot set {}, and {} is behind. To see why: {}",
-                boot_set.name,
-                head(min(boot_set.behind)),
-                ctl("bootconfigs", "show", *operands(boot_set.name)),
+                t"no other head serves the boot set {boot_set.name}, and {head(min(boot_set.behind))} is behind. "
+                t"To see why: {show}"
             )
             return Obstacle(StopObstacle.LAST_BOOT_SET, reason)
         if leaving:
             reason = Message(
-                "{} is shutting down, and no other head serves the boot set {}", head(leaving[0]), boot_set.name
+                t"{head(leaving[0])} is shutting down, and no other head serves the boot set {boot_set.name}"
             )
             return Obstacle(StopObstacle.LAST_BOOT_SET, reason)
     return None
@@ -70,15 +67,13 @@ def find_last_service(uid: str, heads: Mapping[str, HeadServices]) -> Obstacle |
             if service.unit not in only_here:
                 continue
             if table.is_shutting_down and (service.should_run or _works(service, table.now)):
-                reason = Message("{} is shutting down, and {} works on no other head", head(other), service.name)
+                reason = Message(t"{head(other)} is shutting down, and {service.name} works on no other head")
                 return Obstacle(StopObstacle.LAST_SERVICE, reason)
             if service.should_run or service.state is ServiceState.STARTING:
+                show = ctl("--head", other, "services", "status", *operands(service.name))
                 reason = Message(
-                    "{} works on no other head, and has the state {} on {}. To see why: {}",
-                    service.name,
-                    service.state,
-                    head(other),
-                    ctl("--head", other, "services", "status", *operands(service.name)),
+                    t"{service.name} works on no other head, and has the state {service.state} on {head(other)}. "
+                    t"To see why: {show}"
                 )
                 return Obstacle(StopObstacle.LAST_SERVICE, reason)
     return None

@@ -1,7 +1,5 @@
 """A lost quorum makes many checks fail. The report has one finding for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from agent.base.text.advice import Message, head
@@ -65,9 +63,9 @@ def _add_silent_members(lost: Finding, caused: Sequence[Finding]) -> Finding:
     members = failures[-1]
     silent = Message.join(", ", (name if name == THIS_HEAD else head(name) for name in members.items))
     if silent:
-        detail = Message("{}; no answer from {}", lost.description, silent)
+        detail = Message(t"{lost.description}; no answer from {silent}")
     else:
-        detail = Message("{}; its members answer, but have no leader", lost.description)
+        detail = Message(t"{lost.description}; its members answer, but have no leader")
     return reword(lost, detail=detail, todo=members.advice)
 
 

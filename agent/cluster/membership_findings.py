@@ -1,7 +1,5 @@
 """What a head knows about its membership while it has no quorum, or has not finished a change. Pure functions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from agent.base.text.advice import Message, ctl, head
@@ -22,24 +20,22 @@ def explain_lost_quorum(lost: Finding, members: ClusterMembers, evidence: Mappin
     todo = lost.advice
     if restored:
         cause = _say_of_each(restored, "has gone back to a time before this head joined, as after a snapshot")
-        todo = Message("to keep this head's records, {}", advise_keeping_records(restored[0]))
+        todo = Message(t"to keep this head's records, {advise_keeping_records(restored[0])}")
     elif departed:
         cause = _say_of_each(departed, "now belongs to another cluster")
         if departed == others:
             todo = Message(
-                "to join the heads that have the current records, run on one of them `{}`, and here the printed "
-                "command with --force. That replaces this head's images, boot configurations and repositories with "
-                "theirs, after a backup. To continue alone instead, without the changes that this head has missed, "
-                "run `{}`",
-                _INVITE,
-                _RECOVER,
+                t"to join the heads that have the current records, run on one of them `{_INVITE}`, and here the "
+                t"printed command with --force. That replaces this head's images, boot configurations and "
+                t"repositories with theirs, after a backup. To continue alone instead, without the changes that "
+                t"this head has missed, run `{_RECOVER}`"
             )
     elif members.evicted and not others:
         cause = _say_of_each(members.evicted, "was evicted, but the database may still need its vote")
-        todo = Message("wait a minute; if this does not change, continue with this head's records: `{}`", _RECOVER)
+        todo = Message(t"wait a minute; if this does not change, continue with this head's records: `{_RECOVER}`")
     else:
         return lost
-    return reword(lost, detail=Message("{}; {}", lost.description, cause), todo=todo)
+    return reword(lost, detail=Message(t"{lost.description}; {cause}"), todo=todo)
 
 
 def explain_departed(findings: Sequence[Finding], evidence: Mapping[str, Evidence]) -> list[Finding]:
@@ -57,17 +53,17 @@ def explain_departed(findings: Sequence[Finding], evidence: Mapping[str, Evidenc
 
 
 def _say_of_each(uids: Iterable[str], predicate: str) -> Message:
-    return Message.join("; ", (Message("{} {}", head(uid), predicate) for uid in sorted(uids)))
+    return Message.join("; ", (Message(t"{head(uid)} {predicate}") for uid in sorted(uids)))
 
 
 def check_pending_change(state: MembershipState) -> list[Finding]:
     """Report a join or a leave that waits for the other heads."""
     if state is MembershipState.JOINING:
         detail = "it is joining a cluster, and accepts no changes until that answers"
-        todo = Message("start the heads of that cluster, or abort with `{}`", ctl("join", "--abort", root=True))
+        todo = Message(t"start the heads of that cluster, or abort with `{ctl('join', '--abort', root=True)}`")
         return [warning("cluster", THIS_HEAD, detail, todo, cause="join-pending")]
     if state is MembershipState.LEAVING:
         detail = "it is leaving its cluster, and waits for the other heads to remove it"
-        todo = Message("start the heads and the agents that are down. This head then goes on by itself")
+        todo = Message(t"start the heads and the agents that are down. This head then goes on by itself")
         return [warning("cluster", THIS_HEAD, detail, todo, cause="leave-pending")]
     return []

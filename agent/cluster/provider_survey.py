@@ -1,7 +1,5 @@
 """Asks the heads which boot sets and services they provide to the nodes, and whether they shut down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple
@@ -85,6 +83,6 @@ class ProviderSurvey:
                 meta = msgspec.convert(response.envelope.get("meta") or {}, ServicesMeta)
                 now = response.date or self._clock.now()
                 return HeadServices(LIST_SERVICES.decode(response.data), now, meta.get("shutting_down", False))
-        except (AgentError, msgspec.ValidationError):
+        except AgentError, msgspec.ValidationError:
             pass
         return HeadServices((), self._clock.now())

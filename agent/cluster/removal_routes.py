@@ -1,7 +1,5 @@
 """Heads that stop or go. A removal names the files that only this head has, and may need a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec.structs import replace

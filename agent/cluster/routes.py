@@ -1,7 +1,5 @@
 """The membership of this head: join a cluster (on both sides), form one, leave it, and recover."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec.structs

@@ -1,7 +1,5 @@
 """Tells whether the heads and their etcd run. That decides what to advise while the database does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Iterable

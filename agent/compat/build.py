@@ -1,7 +1,5 @@
 """Builds the work that an upgrade from an earlier release leaves."""
 
-from __future__ import annotations
-
 from agent.cluster.lifecycle.database_manager import DatabaseManager
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.doctor.doctor import DoctorCheck

@@ -1,7 +1,5 @@
 """The IDs that findings had until 0.3.0: a hash of the check, the subject and the start of the sentence."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -1,7 +1,5 @@
 """Databases of the first release that the second one ignored: it started empty beside them, and was then used."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.disks.disks import Disks

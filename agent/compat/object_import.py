@@ -1,7 +1,5 @@
 """Adds the objects of another database to the one in use. Nothing is replaced, and a repetition adds nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Iterator, Sequence

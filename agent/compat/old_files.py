@@ -10,8 +10,6 @@
 Every function blocks, and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The CA of the first release. All heads of a cluster had its key, in `ca.pem`."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -48,7 +46,7 @@ def check_shared_ca(ca_pem: str, members: ClusterMembers, now: datetime) -> list
     """Report this head's CA if other heads have its key, or if it expires soon."""
     if not is_shared_ca(ca_pem):
         return []
-    todo = Message("when all heads are upgraded, run on each, one after the other: {}", ctl("ca", "rotate", root=True))
+    todo = Message(t"when all heads are upgraded, run on each, one after the other: {ctl('ca', 'rotate', root=True)}")
     expires = parse_cas(ca_pem)[0].not_valid_after_utc
     if any(uid != members.self_uid and head.version for uid, head in members.heads.items()):
         detail = "its CA is the shared one of an earlier version, so an evicted head can still reach the database"

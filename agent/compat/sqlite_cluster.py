@@ -4,8 +4,6 @@ Such heads are now *apart*: each has objects that the others do not know, so no 
 cluster's record lists them. A head leaves that list when it has joined and added its objects, or when it is evicted.
 """
 
-from __future__ import annotations
-
 from agent.base.text.advice import Message, ctl
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
@@ -14,9 +12,9 @@ from agent.tls.cluster_members import ClusterMembers
 from agent.tls.compat import is_shared_ca
 
 STEPS = Message(
-    "upgrade all heads. Then run on one of them `{}`, and the printed command on each other head, which "
-    "adds its objects to the cluster. If a head is permanently lost, remove it with `heads evict`",
-    ctl("token", "--join", root=True),
+    t"upgrade all heads. Then run on one of them `{ctl('token', '--join', root=True)}`, and the printed command on "
+    t"each other head, which adds its objects to the cluster. If a head is permanently lost, remove it with `heads "
+    t"evict`"
 )
 
 

@@ -4,8 +4,6 @@ The import copies the records into a draft, and renames it. Until then no old fi
 has a list of the remaining steps, which the next start repeats after a crash.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import shutil
@@ -40,7 +38,7 @@ _STEPS_FILE = "import.json"
 _UNFINISHED_CHANGES: dict[str, Text] = {
     "handover.json": "a join",
     "leaving.json": "a leave",
-    "ca-next.pem": Message("`{}`", ctl("ca", "rotate", root=True)),
+    "ca-next.pem": Message(t"`{ctl('ca', 'rotate', root=True)}`"),
 }
 
 
@@ -152,14 +150,12 @@ def _check_no_change_runs(state: Path, engine: old_files.OldEngine) -> None:
     """Raise Unavailable if the first release was stopped in a change that only it can finish."""
     changes = {name: change for name, change in _UNFINISHED_CHANGES.items() if file_presence.exists(state / name)}
     if engine.rescuing:
-        changes[old_files.ENGINE_FILE] = Message("`{}`", ctl("database", "recover", root=True))
+        changes[old_files.ENGINE_FILE] = Message(t"`{ctl('database', 'recover', root=True)}`")
     for name, change in changes.items():
         raise Unavailable(
             Message(
-                "cannot import the earlier version's state: {} shows that it has not finished {}. Install that "
-                "version again, let it finish, and then upgrade. Nothing was changed",
-                state / name,
-                change,
+                t"cannot import the earlier version's state: {state / name} shows that it has not finished "
+                t"{change}. Install that version again, let it finish, and then upgrade. Nothing was changed"
             ),
             code="unknown-state",
         )

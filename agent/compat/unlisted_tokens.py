@@ -1,7 +1,5 @@
 """The first release kept no records of its tokens. They are valid, but only their ids can revoke them."""
 
-from __future__ import annotations
-
 import contextlib
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

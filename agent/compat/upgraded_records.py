@@ -1,7 +1,5 @@
 """What an upgrade from the first release leaves to do in the records, and what the operator is told until then."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence, Set
@@ -73,7 +71,7 @@ class UpgradedRecords:
                 await self._add_objects(path)
             await sqlite_cluster.update_heads_apart(self.store, self.members())
             await self._delete_tombstones()
-        except (Conflict, NotFound, PreconditionFailed):
+        except Conflict, NotFound, PreconditionFailed:
             return  # Another head has changed the same records. The next call sees that.
         except OSError as err:
             raise Unavailable(f"cannot archive {err.filename}: {err.strerror}") from err
@@ -94,7 +92,7 @@ class UpgradedRecords:
         """Raise Unavailable (`references-unknown`) if the database lacks objects."""
         for detail, todo, _ in await self._problems():
             raise Unavailable(
-                Message("cannot tell which files are needed: {}. To do: {}", detail, todo), code=REFERENCES_UNKNOWN
+                Message(t"cannot tell which files are needed: {detail}. To do: {todo}"), code=REFERENCES_UNKNOWN
             )
         return frozenset()
 
@@ -133,13 +131,13 @@ class UpgradedRecords:
                     ("its objects are not in the cluster yet", "wait until the database accepts changes", [path.name])
                 )
             else:
+                put_away = command("mv", path, f"{path}.before-upgrade", root=True)
                 todo = Message(
-                    "to replace all objects by those, run: {}. If you do not need them, run: {}",
-                    ctl("database", "restore", path, root=True),
-                    command("mv", path, f"{path}.before-upgrade", root=True),
+                    t"to replace all objects by those, run: {ctl('database', 'restore', path, root=True)}. If you "
+                    t"do not need them, run: {put_away}"
                 )
                 problems.append(
-                    (Message("{} has objects of an earlier version that this database lacks", path), todo, [path.name])
+                    (Message(t"{path} has objects of an earlier version that this database lacks"), todo, [path.name])
                 )
         members = self.members()
         if apart := await sqlite_cluster.find_heads_apart(self.store, members):

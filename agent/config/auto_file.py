@@ -4,8 +4,6 @@ head-agent.ini belongs to the site, whose playbook may replace it at any time. I
 this file describes the machine, so it also counts for a draft that `--config` names.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

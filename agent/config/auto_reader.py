@@ -1,7 +1,5 @@
 """Reads head-agent.auto.ini, or its backup. `auto_file` describes and renders the file."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The values of health checks: URLs for DNS, TFTP and NTP, and lists of HTTP statuses."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit

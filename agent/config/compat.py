@@ -1,7 +1,5 @@
 """Retired keys. A file that has one gets a warning, so that an upgrade does not stop the agent."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -45,9 +43,9 @@ class RetiredKeys:
         if self.known_heads is not None:
             found.append(f"[access] known_heads is retired{self._known_heads_advice()}")
         if self.engine is not None:
-            migrate = Message(". To move a single head to etcd, run: {}", ctl("database", "migrate", root=True))
+            migrate = Message(t". To move a single head to etcd, run: {ctl('database', 'migrate', root=True)}")
             advice = migrate if self.engine == "etcd" else ""
-            found.append(Message("[database] engine is retired and has no effect: remove it{}", advice))
+            found.append(Message(t"[database] engine is retired and has no effect: remove it{advice}"))
         if self.path is not None:
             found.append(
                 "[database] path is retired. The agent moves that database into its state directory at its first "

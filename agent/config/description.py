@@ -1,7 +1,5 @@
 """Lists the values of a configuration, and where each comes from."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from agent.config.sections import SECTIONS, keys

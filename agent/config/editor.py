@@ -1,7 +1,5 @@
 """Sets a key in the text of a configuration file, and keeps everything else."""
 
-from __future__ import annotations
-
 import re
 
 from agent.base.text.forms import FormError

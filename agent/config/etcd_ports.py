@@ -4,8 +4,6 @@ Such a change would stop a healthy member, and two heads would lose their quorum
 refused: the findings report a program that has taken it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from dataclasses import replace
@@ -75,24 +73,24 @@ def check_port_changes(config: Config, path: Path) -> None:
         if port != former and (problem := find_port_problem(config, port, member)):
             where = config.auto_lines.get(key) or config.origins.get(key, str(path))
             place = f"{where}: [etcd] {key.removeprefix('etcd.')}:"
-            raise ConfigError(Message("{} {}. Set another port, or keep {}", place, problem, former))
+            raise ConfigError(Message(t"{place} {problem}. Set another port, or keep {former}"))
 
 
 def find_port_problem(config: Config, port: int, member: MemberPorts | None) -> Message | None:
     """Return why etcd could not listen at one of the two ports that the configuration gives it. Blocks."""
     if config.etcd.client_port == config.etcd.peer_port:
-        return Message("port {} would be both client_port and peer_port", port)
+        return Message(t"port {port} would be both client_port and peer_port")
     if any(int(entry.rpartition(":")[2]) == port for entry in config.api.listen):
-        return Message("port {} is that of [api] listen", port)
+        return Message(t"port {port} is that of [api] listen")
     if port < _read_first_unprivileged_port():
-        return Message("only root may listen at port {}, and etcd does not run as root", port)
+        return Message(t"only root may listen at port {port}, and etcd does not run as root")
     if member:
         is_taken = port not in (member.client_port, member.peer_port) and has_listener(port, member.address)
     else:  # In the chroot of an image, the listeners are those of the machine that builds it.
         is_taken = system_files.is_booted() and has_listener(port)
     if is_taken:
         find = command("ss", "-ltnp", "sport", str(port), root=True)
-        return Message("another program uses port {}, as `{}` shows", port, find)
+        return Message(t"another program uses port {port}, as `{find}` shows")
     return None
 
 

@@ -1,7 +1,5 @@
 """The syntax of head-agent.ini. `configparser` cannot be used: it loses the line numbers, and drops comments."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterator
 from dataclasses import dataclass

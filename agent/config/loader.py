@@ -1,7 +1,5 @@
 """Combines head-agent.ini, head-agent.auto.ini and the platform's base.ini into the configuration, and reloads it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping
@@ -77,12 +75,9 @@ def load(
             uid = auto[HEAD_UID]  # A head that has run keeps its uid when the platform is installed later.
             origins[HEAD_UID] = str(auto_path)
         if not uid:
+            problem = f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}."
             raise UidMissing(
-                Message(
-                    "{} Run: {}",
-                    f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}.",
-                    ctl("setup", root=True),
-                ),
+                Message(t"{problem} Run: {ctl('setup', root=True)}"),
                 is_denied=exists and not os.access(head.base_ini, os.R_OK, effective_ids=True),
             )
         head = replace(head, uid=uid)

@@ -5,8 +5,6 @@ unless /etc/passwd or /etc/group has the answer.
 A directory that is down finds nothing, so None does not prove that an entry is gone.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,10 +1,8 @@
 """Reads head-agent.ini, or a file of its format, into typed values. Each error names the file and the line."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.base.text.advice import Message, Text
 from agent.base.text.forms import FormError, decode_text
@@ -14,8 +12,6 @@ from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.sections import NAMES, REPEATED, SECTIONS, CheckConfig, keys
 from agent.config.values import FILE_PATTERNS, SERVICE_NAME, ValueType
 from agent.config.whole import Config
-
-T = TypeVar("T")
 
 CONFIG_PATH = Path("/etc/clusterware-head-agent/head-agent.ini")
 """The configuration file of the service and the commands. If it is missing, every key has its default."""
@@ -122,7 +118,7 @@ def _parse_header(header: str, where: str) -> str:
     return f"{kind} {name.removesuffix('.service')}"
 
 
-def parse_value(kind: ValueType[T], raw: str, where: str, name: str) -> T:
+def parse_value[T](kind: ValueType[T], raw: str, where: str, name: str) -> T:
     try:
         return kind.parse(raw.strip())
     except ValueError as err:

@@ -1,7 +1,5 @@
 """Checks that the user of the agent can reach its files. Root can read any file, so it would not notice."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections.abc import Iterator, Mapping, Sequence
@@ -50,7 +48,8 @@ def _check_file(path: Path, account: Account) -> None:
     if place is None:
         return
     run = command("chgrp", user, place, root=True).then(command("chmod", "g+r" if place == path else "g+x", place))
-    raise ConfigError(Message("{} Run: {}", f"{path}: cannot be read by the user {user}.", run))
+    denial = f"{path}: cannot be read by the user {user}."
+    raise ConfigError(Message(t"{denial} Run: {run}"))
 
 
 def _find_denied(modes: Mapping[Path, int], account: Account, groups: Sequence[int] = ()) -> Path | None:

@@ -1,7 +1,5 @@
 """The uid that the agent saves in its state directory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 
@@ -16,5 +14,5 @@ def saved_uid(state: Path) -> str:
     try:  # The caller may be root, and the directory belongs to the agent.
         with open(os.open(state / UID_FILE, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
             return UID.parse(os.read(file.fileno(), 64).decode().strip())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

@@ -1,7 +1,5 @@
 """Checks the paths that a site has put into `[files] scan_also`, for `config check`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import NamedTuple
@@ -20,11 +18,11 @@ class PlaceProblem(NamedTuple):
 
 def find_place_problem(path: str, *, is_sandboxed: bool) -> PlaceProblem | None:
     """Look at a path with the caller's permissions. Blocks. Raises OSError, such as PermissionError."""
-    change = Message("change [files] scan_also, then run `{}`", systemctl("reload", SERVICE_UNIT))
+    change = Message(t"change [files] scan_also, then run `{systemctl('reload', SERVICE_UNIT)}`")
     if is_sandboxed and (problem := sandbox_problem(Path(path))):
-        return PlaceProblem(problem, Message("move it elsewhere, {}", change))
+        return PlaceProblem(problem, Message(t"move it elsewhere, {change}"))
     try:
         os.close(os.open(f"{path}/." if os.path.isdir(path) else path, os.O_RDONLY | os.O_NONBLOCK))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return PlaceProblem(f"{path} does not exist", change)
     return None

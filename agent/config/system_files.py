@@ -3,8 +3,6 @@
 `cw-headctl config apply` writes them as root. The agent cannot write them, but reports if they differ.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import hashlib
 import os

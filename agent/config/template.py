@@ -1,7 +1,5 @@
 """The text of etc/head-agent.ini, which `make etc` writes."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator
 from typing import Any

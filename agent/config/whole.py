@@ -1,7 +1,5 @@
 """The configuration as a whole, and what follows from several of its sections."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

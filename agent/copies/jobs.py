@@ -1,7 +1,5 @@
 """Runs of `files sync` and `files verify`. They can take hours, so a request only starts one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

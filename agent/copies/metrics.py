@@ -1,7 +1,5 @@
 """Metrics of this head's copies, and of the transfers to it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The route that sends a file to another head, and those of `files sync` and `files verify`."""
 
-from __future__ import annotations
-
 from agent.base.text.forms import MIN_RATE
 from agent.config.values import duration
 from agent.copies.fetch.spare_copies import SpareFinder

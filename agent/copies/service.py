@@ -1,7 +1,5 @@
 """Checks, fetches and repairs this head's copies."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -81,12 +79,12 @@ class CopyService:
         self.check_has_store()
         config = self._live.config
         if config.store_from_platform:
+            verb = "may be" if config.store_doubt else "is"
+            platform_help = help_command(PLATFORM_COMMANDS["image"])
             raise Conflict(
                 Message(
-                    "{} {} the platform's file store, to which the agent adds no file. Use the platform's command: {}",
-                    config.files.root,
-                    "may be" if config.store_doubt else "is",
-                    help_command(PLATFORM_COMMANDS["image"]),
+                    t"{config.files.root} {verb} the platform's file store, to which the agent adds no file. Use "
+                    t"the platform's command: {platform_help}"
                 ),
                 code="platform-store",
             )
@@ -281,7 +279,7 @@ def _select(files: Mapping[str, NamedFile], filenames: Sequence[str]) -> list[st
     """Return these filenames by priority, or all if there is none. Raises NotFound."""
     if unknown := [name for name in filenames if name not in files]:
         reason = Message(
-            "no object names {}. To list the files of all objects: {}", unknown[0][:300], ctl("files", "references")
+            t"no object names {unknown[0][:300]}. To list the files of all objects: {ctl('files', 'references')}"
         )
         raise NotFound(reason, code="no-file")
     if not filenames:

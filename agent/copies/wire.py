@@ -1,7 +1,5 @@
 """The requests and answers of the routes about copies. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Literal, NotRequired, TypedDict
 

@@ -1,19 +1,21 @@
 """The entry point of cw-headctl."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal
 import sys
 
-from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
-from agent.ctl.cli.signal_wakeup import wake_after_signals
-from agent.ctl.commands.shared.options import DEFAULT_SOCKET
-from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
-from agent.ctl.display.json_output import print_failure
-from agent.ctl.display.output import discard_output, print_error
-from agent.log.sanitize import sanitize_uncaught_exceptions
+lazy from agent.config import CONFIG_PATH
+lazy from agent.ctl.cli.completion import complete
+lazy from agent.ctl.cli.dispatch import run_command
+lazy from agent.ctl.cli.invalid_config import add_config_error
+lazy from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
+lazy from agent.ctl.cli.signal_wakeup import wake_after_signals
+lazy from agent.ctl.commands.shared.options import DEFAULT_SOCKET
+lazy from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
+lazy from agent.ctl.display.json_output import print_failure
+lazy from agent.ctl.display.output import discard_output, print_error
+lazy from agent.log.sanitize import sanitize_uncaught_exceptions
 
 _OBJECTS_PER_COLLECTION = 100_000
 """Imports make many objects and no garbage. Only a command that runs for long needs the collector."""
@@ -22,20 +24,13 @@ _OBJECTS_PER_COLLECTION = 100_000
 def main(words: list[str]) -> int:
     """Run a command and return its exit status."""
     if "_ARGCOMPLETE" in os.environ:  # A shell asks for completions.
-        from agent.ctl.cli.completion import complete  # argcomplete would slow down every command.
-
         complete()
     arguments = None
     try:
         arguments = parse_arguments(words)
-        from agent.ctl.cli.dispatch import run_command  # The help needs no HTTP client.
-
         return run_command(arguments)
     except CliError as err:
         if isinstance(err, NoAgent) and arguments and arguments.socket == DEFAULT_SOCKET:
-            from agent.config import CONFIG_PATH
-            from agent.ctl.cli.invalid_config import add_config_error
-
             add_config_error(err, CONFIG_PATH)
         print_error(err)
         _print_if_json(words, err)
@@ -83,8 +78,18 @@ def _run() -> int:
     return ExitStatus.FAILED
 
 
+def _may_defer(importer: str | None, _name: str, _names: tuple[str, ...] | None) -> bool:
+    """Return whether an import may wait until its first use. A library may rely on the effects of its own."""
+    if importer == "agent.ctl.display.terminal":  # Its import shows whether rich is damaged.
+        return False
+    package = (importer or "").partition(".")[0]
+    return package in ("agent", "__main__") or package in sys.stdlib_module_names
+
+
 def run() -> int:
     """Run the program, and return its exit status."""
+    sys.set_lazy_imports_filter(_may_defer)
+    sys.set_lazy_imports("all")
     _open_closed_streams()
     sys.stdout.reconfigure(errors="replace")  # type: ignore[union-attr]  # Not every terminal uses UTF-8.
     gc.set_threshold(_OBJECTS_PER_COLLECTION)

@@ -1,7 +1,5 @@
 """Builds the maintenance of the database: check, clean, backups, and saved records."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.database.backups import BackupManager

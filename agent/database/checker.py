@@ -1,7 +1,5 @@
 """Checks the database: its file or members, every record, and the references of the records. Changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Decides what a clean of the database does. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Cleans the database: shows a plan, writes a backup, and removes what is not needed any more."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Findings about the backups, and about the disk that has them and the database."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 
@@ -20,10 +18,8 @@ from agent.records.wire import Backup
 MAX_BACKUP_AGE = 30 * 86400.0
 """Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
 _STATE_DISK_TODO = "free space on the disk of the state directory: it has the database and the backups"
-_READ_ONLY_TODO = Message(
-    "repair the file system, then reboot this head. To see the errors: `{}`",
-    command("journalctl", "-k", "-p", "err", root=True),
-)
+_SHOW_KERNEL_ERRORS = command("journalctl", "-k", "-p", "err", root=True)
+_READ_ONLY_TODO = Message(t"repair the file system, then reboot this head. To see the errors: `{_SHOW_KERNEL_ERRORS}`")
 
 
 def database_checks(backups: BackupManager, state_disk: StateDirectory, clock: Clock) -> list[DoctorCheck]:
@@ -46,7 +42,7 @@ async def _examine_backups(manager: BackupManager, clock: Clock) -> DoctorCheckR
     try:
         await manager.check_link()
     except UnusableLink as err:
-        detail = Message("no backup can be made: {}", err.detail)
+        detail = Message(t"no backup can be made: {err.detail}")
         return DoctorCheckResult([warning("backups", "database", detail, err.todo, cause="backups-linked")])
     backups = await manager.list_backups()
     newest = backups[0] if backups else None
@@ -59,10 +55,11 @@ async def _examine_backups(manager: BackupManager, clock: Clock) -> DoctorCheckR
 def describe_overwritten(backup: Backup) -> Finding:
     """Report records that this head had, and that a head from a snapshot has replaced."""
     detail = "the database has lost records of this head, as when a head returns from a snapshot. This backup has them"
+    compare = ctl("database", "restore", backup.name, "--dry-run", root=True)
+    restore = ctl("database", "restore", backup.name, root=True)
     todo = Message(
-        "compare with `{}`. A restore discards all later writes. If the backup has the right records, run `{}`",
-        ctl("database", "restore", backup.name, "--dry-run", root=True),
-        ctl("database", "restore", backup.name, root=True),
+        t"compare with `{compare}`. A restore discards all later writes. If the backup has the right records, run "
+        t"`{restore}`"
     )
     return warning("backups", backup.name, detail, todo, cause="records-overwritten")
 
@@ -74,6 +71,6 @@ def check_backups(count: int, age: float | None) -> list[Finding]:
     detail = f"{count} kept, the newest is {format_duration(max(0.0, age))} old"
     if age > MAX_BACKUP_AGE:
         line = ctl("database", "backup")
-        todo = Message("make one now with `{}`", line)
+        todo = Message(t"make one now with `{line}`")
         return [warning("backups", "database", detail, todo, cause="backup-outdated", command=line)]
     return [ok("backups", "database", detail)]

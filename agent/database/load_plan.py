@@ -1,7 +1,5 @@
 """The document of `database save`, and what loading it would write. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -66,15 +64,13 @@ def plan_load(
     Raises InvalidValue with all faults, and ContentTooLarge.
     """
     if (saved.format, saved.version) != (FORMAT, VERSION):
+        sent_format = f"{saved.format[:60]!r}"
+        own_format = f"{FORMAT!r}"
         raise InvalidValue(
             Message(
-                "cannot load the records: the document is {} of version {}, and this agent reads {} of version {}. "
-                "To write such a document: {}",
-                f"{saved.format[:60]!r}",
-                saved.version,
-                f"{FORMAT!r}",
-                VERSION,
-                ctl("database", "save", "FILE"),
+                t"cannot load the records: the document is {sent_format} of version {saved.version}, and this "
+                t"agent reads {own_format} of version {VERSION}. To write such a document: "
+                t"{ctl('database', 'save', 'FILE')}"
             ),
             code="format",
         )

@@ -1,7 +1,5 @@
 """Metrics of the database and its backups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Compares two sets of objects: what a restore or a load would add, change and remove."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import Struct

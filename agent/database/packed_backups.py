@@ -1,7 +1,5 @@
 """Recognizes a file that a restore or a load cannot read as it is, and names the next command."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from agent.base.text.advice import Message, command, ctl, operands
@@ -19,7 +17,7 @@ def describe_saved_records(path: str, content: bytes) -> Message | None:
     if not (content[:64].lstrip().startswith(b"{") and FORMAT.encode() in content):
         return None
     load = ctl("database", "load", *operands(path), root=True)
-    return Message("it has saved records, and is not a backup. Use: {}", load)
+    return Message(t"it has saved records, and is not a backup. Use: {load}")
 
 
 def describe_packed(path: str, content: bytes, verb: Literal["restore", "load"]) -> Message | None:
@@ -30,21 +28,19 @@ def describe_packed(path: str, content: bytes, verb: Literal["restore", "load"])
         path = f"./{path}"
     noun = "backup" if verb == "restore" else "file"
     if content.startswith(b"PK\x03\x04"):
-        return Message("it is a zip archive. Unpack it, and {} the {} in it: {}", verb, noun, command("unzip", path))
+        return Message(t"it is a zip archive. Unpack it, and {verb} the {noun} in it: {command('unzip', path)}")
     kind = detect_kind(lambda offset, length: content[offset : offset + length])
     if kind == "tar":
         # An entry `./` would otherwise set the mode and the owner of the working directory.
         unpack = command("tar", "--no-overwrite-dir", "-xvf", path)
-        return Message("it is a tar archive. Unpack it, and {} the {} in it: {}", verb, noun, unpack)
+        return Message(t"it is a tar archive. Unpack it, and {verb} the {noun} in it: {unpack}")
     if kind not in COMPRESSED_KINDS:
         return None
     # Not the name without its suffix: the shell would overwrite a file that has it.
     unpacked = f"{path}.unpacked"
     program = "xz" if kind == "lzma" else kind
+    unpack_file = command(program, "-dc", path).then(command(unpacked), ">")
     return Message(
-        "it is compressed with {}. Unpack it: {}. Then {} it: {}",
-        kind,
-        command(program, "-dc", path).then(command(unpacked), ">"),
-        verb,
-        ctl("database", verb, unpacked, root=True),
+        t"it is compressed with {kind}. Unpack it: {unpack_file}. Then {verb} it: "
+        t"{ctl('database', verb, unpacked, root=True)}"
     )

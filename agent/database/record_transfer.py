@@ -1,7 +1,5 @@
 """Saves the records as one JSON document, and loads the objects of such a document."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 
@@ -94,7 +92,7 @@ class RecordTransfer:
                     written += len({(put.kind, put.uid) for put in commit if put.kind in OBJECT_KINDS})
             except AgentError as err:
                 rest = f"{written} of {len(plan.steps)} objects are loaded. To load the others, repeat the load"
-                raise type(err)(Message("{}. {}", err, rest), code=err.code) from err
+                raise type(err)(Message(t"{err}. {rest}"), code=err.code) from err
             finally:
                 if written:
                     log.info("Records loaded", records=written, backup=backup.name)

@@ -1,7 +1,5 @@
 """The body of a load. A record's `body` has no type, so it stays JSON until the plan validates that record."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec import Raw, Struct
 

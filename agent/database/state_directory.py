@@ -1,18 +1,13 @@
 """Questions about the state directory and its disk."""
 
-from __future__ import annotations
-
 import errno
 import tempfile
 from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
-from typing import TypeVar
 
 from agent.base.disks.disks import Disks
 from agent.base.disks.usage import DiskUsage, read_disk_usage
-
-T = TypeVar("T")
 
 
 class StateDirectory:
@@ -42,5 +37,5 @@ class StateDirectory:
         """Return the seconds since a file was written. None if it does not exist."""
         return await self._read(lambda: now.timestamp() - path.stat().st_mtime if path.exists() else None)
 
-    async def _read(self, work: Callable[[], T]) -> T:
+    async def _read[T](self, work: Callable[[], T]) -> T:
         return await self._disks.state.attempt(f"read {self._directory}", work)

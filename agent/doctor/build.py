@@ -1,7 +1,5 @@
 """Builds the doctor."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from agent.base.clock import Clock

@@ -1,7 +1,5 @@
 """etcd can time out although the heads are up. Then nothing advises a recovery, and a slow state disk is named."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, MutableMapping, Sequence
 from typing import Any
 
@@ -26,12 +24,11 @@ _ABSENT_CAUSES = ("head-down", "head-not-up")
 
 def report_slow_disk(disk: SlowDisk) -> Finding:
     """Return the finding that has the advice for the timeouts of etcd."""
-    detail = Message("the state disk is {}, which may be the only cause of etcd's timeouts", disk.describe())
+    detail = Message(t"the state disk is {disk.describe()}, which may be the only cause of etcd's timeouts")
+    show_kernel_log = command("journalctl", "-k", "-p", "notice", root=True)
     todo = Message(
-        "reduce the writes to that disk, or move the state directory to a faster one. To see how many processes wait "
-        "for I/O: `{}`. To see the disk's errors: `{}`",
-        command("vmstat", "1", "5"),
-        command("journalctl", "-k", "-p", "notice", root=True),
+        t"reduce the writes to that disk, or move the state directory to a faster one. To see how many processes "
+        t"wait for I/O: `{command('vmstat', '1', '5')}`. To see the disk's errors: `{show_kernel_log}`"
     )
     return warning(LATENCY_CHECK, THIS_HEAD, detail, todo, cause=Cause.SLOW_DISK)
 
@@ -70,11 +67,11 @@ def explain_etcd_error(
         return error
     message = keep_observation(error.message, error.code)
     if disk := note_timeout():
-        message = Message("the state disk of {} is {}; {}", head(uid, "head "), disk.describe(), message)
+        message = Message(t"the state disk of {head(uid, 'head ')} is {disk.describe()}; {message}")
     if message == error.message:
         return error
     if not message.commands:
-        message = Message("{}, although enough heads are up. For the next steps: {}", message, ctl("status"))
+        message = Message(t"{message}, although enough heads are up. For the next steps: {ctl('status')}")
     return error.with_message(message)
 
 

@@ -3,8 +3,6 @@
 cw-headctl imports this module. It uses no library, so that `doctor` works where the agent cannot start.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -209,7 +207,7 @@ def redact_paths(finding: Finding, self_uid: str) -> Finding:
     hides_step = any(map(_has_path, [*finding.description.commands, *advice.commands]))
     if finding.level is not Level.OK and (hides_command or hides_step):
         # The other steps go too: they may do harm without the missing one.
-        advice = Message("to see the steps with their paths, run on {}: {}", head(self_uid), ctl("status", on=self_uid))
+        advice = Message(t"to see the steps with their paths, run on {head(self_uid)}: {ctl('status', on=self_uid)}")
     return replace(
         reword(finding, detail=_redact_message(finding.description), todo=_redact_message(advice)),
         subject=_redact(finding.subject),

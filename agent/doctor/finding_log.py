@@ -1,7 +1,5 @@
 """Writes the findings to the journal: when one begins, when it changes, and when it ends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -209,7 +207,7 @@ def _describe_subject(logged: LoggedFinding) -> Message:
         return Message.of(logged.check)
     if logged.check in _PLAIN_CHECKS:
         return Message.of(logged.subject)
-    return Message("{} ({})", logged.subject, logged.check)
+    return Message(t"{logged.subject} ({logged.check})")
 
 
 def _find_heads(words: Iterable[str], message: Message) -> set[str]:

@@ -1,7 +1,5 @@
 """Shortens the advice of a finding to its first step."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 
@@ -24,7 +22,7 @@ def cut_after_first_step(advice: Message) -> Message:
     # The clause has several commands. An earlier sentence is better than the beginning of a series.
     if sentence := _cut(lead, _END_OF_SENTENCE):
         return Message.of(*sentence)
-    closing_quote = Message("`") if rest and rest[0].text.startswith("`") else ""
+    closing_quote = Message(t"`") if rest and rest[0].text.startswith("`") else ""
     return Message.of(*lead, command, closing_quote)
 
 

@@ -1,7 +1,5 @@
 """Findings that an operator ignores. They are shown, but not counted until they get worse or come back."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -141,7 +139,7 @@ class IgnoredFindings:
         named = [problem for problem in problems if problem.finding.id == finding_id]
         shown = [finding for finding in reported if finding.id == finding_id]
         if not named or not shown:
-            reason = Message("there is no finding with the ID {}. Run: {}", finding_id[:20], ctl("status"))
+            reason = Message(t"there is no finding with the ID {finding_id[:20]}. Run: {ctl('status')}")
             raise NotFound(reason, code="no-such-finding")
         for source, finding in named:
             ignored = add_ignored(ignored, finding, source)
@@ -154,7 +152,7 @@ class IgnoredFindings:
         """Count the findings with an ID again. Raises NotFound, or Unavailable if the disk fails."""
         ignored = await self.load()
         if finding_id not in ignored:
-            reason = Message("no finding with the ID {} is ignored. Run: {}", finding_id[:20], ctl("status"))
+            reason = Message(t"no finding with the ID {finding_id[:20]} is ignored. Run: {ctl('status')}")
             raise NotFound(reason, code="not-ignored")
         await self._save({key: entry for key, entry in ignored.items() if key != finding_id})
 

@@ -1,7 +1,5 @@
 """Findings about jobs that have raised an unexpected exception."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 
@@ -11,7 +9,7 @@ from agent.base.text.formatting import join_some
 from agent.doctor.finding import THIS_HEAD, Finding, failed
 
 JOBS_CHECK = "jobs"
-_TODO = Message("report this as a bug, with the traceback from `{}`", ctl("logs", "--priority", "error"))
+_TODO = Message(t"report this as a bug, with the traceback from `{ctl('logs', '--priority', 'error')}`")
 
 
 def check_jobs(failures: Sequence[JobFailure]) -> list[Finding]:
@@ -22,9 +20,7 @@ def check_jobs(failures: Sequence[JobFailure]) -> list[Finding]:
 def _describe(job: str, failures: Sequence[JobFailure]) -> Finding:
     subjects = [failure.subject for failure in failures if failure.subject]
     exceptions = join_some(sorted({failure.exception for failure in failures}))
-    about = Message(" for {}", join_some(subjects)) if subjects else ""
-    detail = Message(
-        "the job `{}` failed{} with an internal error ({}), so its result is not known", job, about, exceptions
-    )
+    about = Message(t" for {join_some(subjects)}") if subjects else ""
+    detail = Message(t"the job `{job}` failed{about} with an internal error ({exceptions}), so its result is not known")
     items = [job, *(f"{job}: {subject}" for subject in subjects)]
     return failed(JOBS_CHECK, THIS_HEAD, detail, _TODO, cause="job-failed", items=items)

@@ -1,7 +1,5 @@
 """Metrics of the findings."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 

@@ -1,7 +1,5 @@
 """The doctor's checks as they apply in the agent's mode."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial

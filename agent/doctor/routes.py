@@ -1,7 +1,5 @@
 """The findings of the doctor: what is wrong with this head, and what to do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The configuration and the journal of this head for a support report, without secrets."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

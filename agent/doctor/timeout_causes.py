@@ -1,7 +1,5 @@
 """Names this head's starvation or slow disk as the cause of its timeouts, in the report and in the journal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """A timeout shows no cause. While the agent is starved, findings, errors and log lines about one have no advice."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, MutableMapping
 from dataclasses import replace
 from typing import Any
@@ -52,10 +50,11 @@ def report_starvation(starvation: Starvation) -> Finding:
     detail = f"the agent is {starvation.describe()}, which may be the only cause of its timeouts"
     order = "%MEM" if starvation.is_paging else "%CPU"
     limits = "MemoryHigh,MemoryMax" if starvation.is_paging else "CPUWeight,CPUQuotaPerSecUSec"
+    show_processes = command("top", "-b", "-n", "1", "-o", order).then(command("head", "-n", "20"), "|")
+    show_limits = command("systemctl", "show", "-p", limits, "clusterware-head-agent")
     todo = Message(
-        "reduce the load on this head. To see what causes it: `{}`. To see the agent's own limits: `{}`",
-        command("top", "-b", "-n", "1", "-o", order).then(command("head", "-n", "20"), "|"),
-        command("systemctl", "show", "-p", limits, "clusterware-head-agent"),
+        t"reduce the load on this head. To see what causes it: `{show_processes}`. To see the agent's own limits: "
+        t"`{show_limits}`"
     )
     return warning(LOAD_CHECK, THIS_HEAD, detail, todo, cause=Cause.STARVED)
 
@@ -77,9 +76,9 @@ def explain_error(note_timeout: Callable[[], Starvation | None], uid: str, error
     if not has_timed_out or (starvation := note_timeout()) is None:
         return error
     observed = keep_observation(error.message, error.code)
-    message = Message("{}. The agent of {} is {}", observed, head(uid, "head "), starvation.describe())
+    message = Message(t"{observed}. The agent of {head(uid, 'head ')} is {starvation.describe()}")
     if not message.commands:
-        message = Message("{}. For the next steps: {}", message, ctl("status"))
+        message = Message(t"{message}. For the next steps: {ctl('status')}")
     return error.with_message(message)
 
 
@@ -102,7 +101,7 @@ def keep_observation(message: Message, code: str | None) -> Message:
     """Return the text of an error without its guesses, and without the advice to give up on other heads."""
     # The errors with these commands are refusals before any change. Others may say that a write has happened.
     if code in QUORUM_CODES and any(line.words[:3] in _GIVING_UP for line in message.commands):
-        return Message("no quorum of the database has answered in time")
+        return Message(t"no quorum of the database has answered in time")
     if _has_guess(message):
         return Message.of(*message.parts[: message.parts.index(CONNECT_TIMEOUT_GUESS)])
     return message

@@ -1,7 +1,5 @@
 """The report about one head: its main figures and all findings. `cw-headctl status` shows it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """What stops a cleanup that names no files: something that the search could not see. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -30,7 +28,7 @@ class Blocker(NamedTuple):
 
     def describe(self) -> KeptFile:
         """Return it as an answer has it."""
-        return KeptFile.of(self.path, Message("{}. To fix that, {}", self.effect, self.remedy))
+        return KeptFile.of(self.path, Message(t"{self.effect}. To fix that, {self.remedy}"))
 
 
 def explain_refusal(blockers: Sequence[KeptFile]) -> Message:
@@ -39,8 +37,8 @@ def explain_refusal(blockers: Sequence[KeptFile]) -> Message:
     for blocker in blockers:
         by_reason.setdefault(blocker.reason, blocker)
     shown = list(by_reason.values())[:_MAX_SHOWN]
-    sentences = [Message("{} {}.", blocker.filename, blocker.message) for blocker in shown]
+    sentences = [Message(t"{blocker.filename} {blocker.message}.") for blocker in shown]
     # With a command of its own, a reason gets no hint at --force from cw-headctl.
     others = f" and {len(blockers) - len(shown)} more paths" if len(blockers) > len(shown) else ""
-    sentences.append(Message("To check that{}, run: {}", others, ctl("files", "unused")))
+    sentences.append(Message(t"To check that{others}, run: {ctl('files', 'unused')}"))
     return Message.join(" ", sentences)

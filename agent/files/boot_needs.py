@@ -3,8 +3,6 @@
 `missing_files.py` checks the fields `filename`, and that its image exists. This check needs no scan of the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -153,11 +151,11 @@ def check_needs(empty: Sequence[Lack], behind_urls: Sequence[Lack]) -> list[Find
     """Report booted objects without a file, and URLs that lead to nothing. A URL may be that of another server."""
     findings = []
     if empty:
-        todo = Message("give it a file, or change the boot configuration. See: {}", ctl("bootconfigs"))
+        todo = Message(t"give it a file, or change the boot configuration. See: {ctl('bootconfigs')}")
         detail, items = _describe(empty)
         findings.append(failed(CHECK, "objects", detail, todo, cause="object-without-file", items=items))
     if behind_urls:
-        todo = Message("correct the URL, or put back what it names. Removed files are in: {}", ctl("files", "trash"))
+        todo = Message(t"correct the URL, or put back what it names. Removed files are in: {ctl('files', 'trash')}")
         detail, items = _describe(behind_urls)
         findings.append(warning(CHECK, "URLs", detail, todo, cause="url-leads-nowhere", items=items))
     return findings
@@ -169,7 +167,7 @@ def check_trashed(lacks: Sequence[Lack]) -> list[Finding]:
         return []
     paths = sorted({escape_non_utf8(lack.what) for lack in lacks})[:_MAX_RESTORED]
     restore = ctl("files", "restore", *operands(*paths))
-    todo = Message("no other file fits the URL. Unless it leads out of the store, run `{}`", restore)
+    todo = Message(t"no other file fits the URL. Unless it leads out of the store, run `{restore}`")
     detail, items = _describe(lacks)
     return [warning(CHECK, "trash", detail, todo, cause="url-target-in-trash", items=items, command=restore)]
 
@@ -179,9 +177,9 @@ def check_unread_texts(unread: Sequence[UnreadText]) -> list[Finding]:
     if not unread:
         return []
     detail = join_some([f"{text.filename} {text.explanation}" for text in unread])
+    show = ctl("files", "references", *operands(unread[0].filename))
     todo = Message(
-        "correct it, or remove the reference to it. Until then only the files that it last named are kept. See: {}",
-        ctl("files", "references", *operands(unread[0].filename)),
+        t"correct it, or remove the reference to it. Until then only the files that it last named are kept. See: {show}"
     )
     items = [text.filename for text in unread]
     return [warning(CHECK, "text files", detail, todo, cause="text-not-read", items=items)]

@@ -1,7 +1,5 @@
 """Tells whether the clock is reliable enough to let something expire."""
 
-from __future__ import annotations
-
 STEADY_TIME = 3600.0
 """Seconds without a clock jump before anything expires. After a boot, NTP may still correct the clock."""
 MAX_CLOCK_DRIFT = 60.0

@@ -1,7 +1,5 @@
 """The advice for a site whose nodes used the store before the agent came. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.base.text.formatting import join_some

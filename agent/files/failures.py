@@ -1,7 +1,5 @@
 """Logs the files that an error has kept in their place, and remembers them for the doctor while the error lasts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Container, Iterable, Mapping, Sequence
 from itertools import chain, islice

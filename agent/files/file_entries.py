@@ -3,8 +3,6 @@
 The structs that exist for each of very many files have `gc=False`, because a garbage collection stalls all threads.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from enum import Enum, auto
 
@@ -59,7 +57,7 @@ class Obstacle(Struct, frozen=True):
     @classmethod
     def with_command(cls, problem: Text, remedy: Command, *, is_error: bool = True) -> Obstacle:
         """Return an obstacle that ends with the command which removes it, or shows its cause."""
-        return cls(Message("{}. Run: {}", problem, remedy), is_error)
+        return cls(Message(t"{problem}. Run: {remedy}"), is_error)
 
     @property
     def message(self) -> Message:

@@ -1,7 +1,5 @@
 """Detects the kind of a file by its magic numbers."""
 
-from __future__ import annotations
-
 import os
 import re
 import struct

@@ -3,8 +3,6 @@
 The thread that changes the disk records each file. So a request that fails or is cancelled loses no name.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Finds what objects need and this head lacks: files that are absent or incomplete, and images that are gone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

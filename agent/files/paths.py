@@ -1,7 +1,5 @@
 """Paths of the store: those by which one file can be reached, and how an answer shows them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from itertools import islice

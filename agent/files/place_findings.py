@@ -1,7 +1,5 @@
 """The findings about `[files] scan_also`: menus that the agent cannot read, and a TFTP root that the key leaves out."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Sequence
@@ -92,7 +90,7 @@ def check_blockers(blockers: Sequence[Blocker]) -> list[Finding]:
 def describe_omitted_root(root: str) -> Finding:
     """Report a default TFTP root with menus that the agent does not read."""
     detail = f"{root} has menus, but [files] scan_also leaves it out. So files that they name may look unused"
-    todo = Message("add {} to [files] scan_also, then run `{}`", root, systemctl("reload", SERVICE_UNIT))
+    todo = Message(t"add {root} to [files] scan_also, then run `{systemctl('reload', SERVICE_UNIT)}`")
     return warning(CHECK, root, detail, todo, cause="tftp-root-omitted")
 
 

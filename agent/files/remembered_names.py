@@ -1,10 +1,7 @@
 """Remembers names that are outside the database, so that a name which disappears still counts for `files.min_age`."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Mapping, Set
-from typing import Generic, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -15,8 +12,6 @@ from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, command
 from agent.config import LiveConfig
 from agent.config.values import duration
-
-S = TypeVar("S", bound=Struct)
 
 
 def release_names(
@@ -38,7 +33,7 @@ def seconds_since(since: float, now: float) -> float:
     return now - since if since <= now else now
 
 
-class RememberedNames(Generic[S]):
+class RememberedNames[S: Struct]:
     """A state of type `shape` in the file `filename` of the state directory. Methods raise Unavailable."""
 
     def __init__(self, shape: type[S], state_file: PersistentState, filename: str, live: LiveConfig) -> None:
@@ -56,14 +51,12 @@ class RememberedNames(Generic[S]):
             try:
                 self._state = msgspec.convert(await self._state_file.read() or {}, self._shape)
             except (Unavailable, msgspec.ValidationError) as err:
-                why = err.message if isinstance(err, Unavailable) else Message("cannot read {}: {}", path, err)
+                why = err.message if isinstance(err, Unavailable) else Message(t"cannot read {path}: {err}")
                 raise Unavailable(
                     Message(
-                        "cannot tell which files were needed a short time ago: {}. If no image, kernel or ISO was "
-                        "replaced in the last {}, run: {}",
-                        why,
-                        duration().format(self._live.config.files.min_age),
-                        command("rm", path, root=True),
+                        t"cannot tell which files were needed a short time ago: {why}. If no image, kernel or ISO "
+                        t"was replaced in the last {duration().format(self._live.config.files.min_age)}, run: "
+                        t"{command('rm', path, root=True)}"
                     )
                 ) from err
         return self._state
@@ -81,7 +74,7 @@ class RememberedNames(Generic[S]):
         except Unavailable as err:
             if not (isinstance(err.__cause__, OSError) and err.__cause__.errno in (errno.ENOSPC, errno.EDQUOT)):
                 listing = command("ls", "-ld", self._live.config.state.directory)
-                raise Unavailable(Message("cannot save which files are needed: {}. Run: {}", err, listing)) from err
+                raise Unavailable(Message(t"cannot save which files are needed: {err}. Run: {listing}")) from err
             problem = err.reason
         self._state, self._is_saved = state, problem is None
         return problem

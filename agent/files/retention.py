@@ -1,19 +1,25 @@
 """The reasons of files that were needed a short time ago, with the time at which each ends. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 from agent.base.clock import Clock
-from agent.base.text.advice import Message, Part, Text, moment
+from agent.base.text.advice import Message, Text, moment
 from agent.base.text.formatting import rfc3339
 from agent.files.remembered_names import seconds_since
 
+_NO_END = datetime.max.replace(tzinfo=UTC)
 
-def kept_until(cause: str, end: datetime, key: str = "files.min_age") -> Message:
-    """Return a reason that ends at this time, which follows from this key."""
-    return Message("{}. It is kept {} ({})", cause, moment(rfc3339(end), "until "), key)
+
+class Retention(Message):
+    """A reason that ends at a known time, which follows from a key."""
+
+    end: datetime
+
+    def __init__(self, cause: str, end: datetime, key: str = "files.min_age") -> None:
+        until = moment(rfc3339(end), "until ")
+        super().__init__(t"{cause}. It is kept {until} ({key})")
+        self.end = end
 
 
 def explain_released(released: Mapping[str, float], cause: str, clock: Clock, min_age: float) -> dict[str, Text]:
@@ -23,7 +29,7 @@ def explain_released(released: Mapping[str, float], cause: str, clock: Clock, mi
     reasons = {}
     for since in set(released.values()):
         left = max(0.0, min_age - seconds_since(since, monotonic))
-        reasons[since] = kept_until(cause, now + timedelta(seconds=left))
+        reasons[since] = Retention(cause, now + timedelta(seconds=left))
     return {name: reasons[since] for name, since in released.items()}
 
 
@@ -36,7 +42,5 @@ def merge_reasons(groups: Iterable[Mapping[str, Text]]) -> dict[str, Text]:
     return merged
 
 
-def _end_of(reason: Text) -> tuple[bool, str]:
-    parts = reason.parts if isinstance(reason, Message) else ()
-    times = [part.value for part in parts if isinstance(part, Part) and part.kind == "time" and part.value]
-    return not times, max(times, default="")
+def _end_of(reason: Text) -> datetime:
+    return reason.end if isinstance(reason, Retention) else _NO_END

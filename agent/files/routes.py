@@ -1,7 +1,5 @@
 """Files of this head's store: unused files, the trash, and the references of objects to files."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager

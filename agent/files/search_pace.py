@@ -4,8 +4,6 @@ Its loop keeps running every ten minutes, and only skips the search. So the loop
 it counts as overdue, do not depend on the size of the store.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Each head needs its own store: it cannot see what the menus, or the objects of another cluster, need."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 
@@ -18,9 +16,8 @@ from agent.tls.cluster_members import ClusterMembers
 
 CHECK = "shared store"
 _REMEDY = Message(
-    "give each head its own directory as [files] root, and run `{}` where you have changed it. "
-    "A head counts for an hour after it has left the store",
-    systemctl("restart", SERVICE_UNIT),
+    t"give each head its own directory as [files] root, and run `{systemctl('restart', SERVICE_UNIT)}` where you "
+    t"have changed it. A head counts for an hour after it has left the store"
 )
 
 
@@ -57,5 +54,5 @@ class SharedStore:
         if outsiders := [name for uid, name in others.items() if uid not in members]:
             effect = f"A cleanup is refused, because this cluster does not include {join_some(outsiders)}"
         heads = join_some([f"head {name}" for name in others.values()])
-        detail = Message("the store {} is shared with {}. {}", self._live.config.files.root, heads, effect)
+        detail = Message(t"the store {self._live.config.files.root} is shared with {heads}. {effect}")
         return DoctorCheckResult([warning(CHECK, THIS_HEAD, detail, _REMEDY, cause="store-shared", items=others)])

@@ -1,7 +1,5 @@
 """Names of files of the store as people type them: with `./`, or with the path of the store."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePosixPath

@@ -4,8 +4,6 @@ The parts are the object's name, its field, a random number and the beginning of
 by `filename` and `chksum` alone that its file was uploaded, and needs no field for that.
 """
 
-from __future__ import annotations
-
 import re
 
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum

@@ -1,7 +1,5 @@
 """The CAs of all heads, in a file for the users of this head."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

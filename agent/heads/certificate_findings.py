@@ -1,7 +1,5 @@
 """Findings about the certificates of the heads, and the address that this head's certificate names first."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
@@ -56,12 +54,10 @@ def certificate_checks(
 def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
     """Check when the certificate of a head expires. `owner` is `this head` or a uid."""
     subject, left = f"certificate of {owner}", (expires - now).total_seconds()
-    todo = Message(
-        "to see why it was not renewed, run there `{}`",
-        command(
-            "journalctl", "-u", "clusterware-head-agent", "-p", "warning", on=None if owner == THIS_HEAD else owner
-        ),
+    show_warnings = command(
+        "journalctl", "-u", "clusterware-head-agent", "-p", "warning", on=None if owner == THIS_HEAD else owner
     )
+    todo = Message(t"to see why it was not renewed, run there `{show_warnings}`")
     if left <= 0:
         detail = f"it expired {format_duration(-left)} ago: the other heads refuse this head"
         return failed("certificates", subject, detail, todo, cause="certificate-expired")
@@ -80,11 +76,8 @@ def check_address(address: str | None, addresses: Sequence[str], expiring: Colle
         return []
     detail = f"its address {address} is not permanent. If those of most heads change, the database loses its quorum"
     permanent = select_address([one for one in addresses if one not in expiring], None, [address])
-    todo = Message(
-        "{} in [heads] network, and run `{}`",
-        f"set {as_network(permanent)}" if permanent else "give this head a permanent address, set it",
-        ctl("setup", root=True),
-    )
+    step = f"set {as_network(permanent)}" if permanent else "give this head a permanent address, set it"
+    todo = Message(t"{step} in [heads] network, and run `{ctl('setup', root=True)}`")
     return [warning("address", THIS_HEAD, detail, todo, cause="address-expires", items=[address])]
 
 
@@ -96,8 +89,8 @@ def check_former_address(own: HeadIdentity, *, has_quorum: bool) -> list[Finding
     if (lost := own.lost_address) and not has_quorum:
         detail = f"it has lost its address {lost}, at which the other heads reach it"
         todo = Message(
-            'check its interfaces with `{}`. If all heads have new addresses, see "Change the addresses" in the manual',
-            command("ip", "address"),
+            t'check its interfaces with `{command("ip", "address")}`. If all heads have new addresses, see "Change '
+            t'the addresses" in the manual'
         )
         return [failed("address", THIS_HEAD, detail, todo, cause="address-lost", items=[lost])]
     if network := own.unmatched_network:
@@ -106,7 +99,7 @@ def check_former_address(own: HeadIdentity, *, has_quorum: bool) -> list[Finding
         return [report("address", THIS_HEAD, detail, advise_unmatched_network(), cause="address-lost", items=[network])]
     if own.address and (returned := own.returned_address):
         detail = f"it moved to {own.address} while its address {returned} was missing, and has that again"
-        todo = Message("to go back, {}. To stay, set {} there", advise_address(returned), as_network(own.address))
+        todo = Message(t"to go back, {advise_address(returned)}. To stay, set {as_network(own.address)} there")
         return [warning("address", THIS_HEAD, detail, todo, cause="address-moved", items=[returned])]
     return []
 
@@ -116,10 +109,9 @@ def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) 
     if record is None or (ca_pem in (record.ca_pem or "") and key_sha256 == record.key_sha256):
         return []
     todo = Message(
-        "restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
-        "`{}` and `{}`, and here the printed command with --force",
-        ctl("heads", "evict", uid, on="other"),
-        ctl("token", "--join", on="other", root=True),
+        t"restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
+        t"`{ctl('heads', 'evict', uid, on='other')}` and `{ctl('token', '--join', on='other', root=True)}`, and "
+        t"here the printed command with --force"
     )
     detail = "it has a new key, and the other heads only know the old one"
     return [failed("certificates", THIS_HEAD, detail, todo, cause="key-unknown")]

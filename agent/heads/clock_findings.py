@@ -1,7 +1,5 @@
 """Findings about the clocks of the heads, which are read from their answers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
@@ -125,7 +123,7 @@ def check_clocks(self_uid: str, offsets: Mapping[str, float]) -> list[Finding]:
 def _clock_finding(subject: str, detail: str, offset: float, where: str) -> Finding:
     on = None if subject == THIS_HEAD else subject
     todo = Message(
-        "correct the clock {}: `{}`, `{}`", where, command("timedatectl", on=on), command("chronyc", "tracking", on=on)
+        t"correct the clock {where}: `{command('timedatectl', on=on)}`, `{command('chronyc', 'tracking', on=on)}`"
     )
     if abs(offset) >= FAIL_CLOCK_OFFSET:
         return failed("clock", subject, f"{detail}: tokens and certificates may be refused", todo, cause="clock-offset")

@@ -1,36 +1,32 @@
 """The rules for removing heads that are down. Pure functions."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message, ctl
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus
 
+_EVICT_ALONE = ctl("heads", "evict", "--down", "--force", root=True)
 TWO_HEADS_MESSAGE = Message(
-    "cannot remove the other head: the database has no quorum without it, and this head cannot tell a dead head from a "
-    "cut network. If the other head can return, wait for it: it may have newer records. If it is switched off and "
-    "stays off, continue with this head alone. Run: {}",
-    ctl("heads", "evict", "--down", "--force", root=True),
+    t"cannot remove the other head: the database has no quorum without it, and this head cannot tell a dead head "
+    t"from a cut network. If the other head can return, wait for it: it may have newer records. If it is switched "
+    t"off and stays off, continue with this head alone. Run: {_EVICT_ALONE}"
 )
 MAINTENANCE_MESSAGE = Message(
-    "cannot remove the other head: it is in maintenance, and the database has no quorum without it. If it will not "
-    "return, continue with this head alone. Run: {}",
-    ctl("database", "recover", root=True),
+    t"cannot remove the other head: it is in maintenance, and the database has no quorum without it. If it will "
+    t"not return, continue with this head alone. Run: {ctl('database', 'recover', root=True)}"
 )
 
 
 def check_quorum(staleness: float | None) -> None:
     """Raise Unavailable if the database has had no quorum for `staleness` seconds."""
     if staleness is not None:
+        seconds = f"{staleness:.0f}"
         raise Unavailable(
             Message(
-                "cannot remove heads: the database has had no quorum for {} s. Nothing was changed. "
-                "Removal works again when enough heads have returned. If they never will, continue with this head "
-                "alone. Run: {}",
-                f"{staleness:.0f}",
-                ctl("database", "recover", root=True),
+                t"cannot remove heads: the database has had no quorum for {seconds} s. Nothing was changed. "
+                t"Removal works again when enough heads have returned. If they never will, continue with this head "
+                t"alone. Run: {ctl('database', 'recover', root=True)}"
             ),
             code="no-quorum",
         )

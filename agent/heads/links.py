@@ -1,16 +1,11 @@
 """The links between heads that the heartbeats show to be broken."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Set
-from typing import TypeVar
 
 from agent.config import LiveConfig
 from agent.peers.head_status import ClusterView
-
-T = TypeVar("T")
 
 Links = Set[frozenset[str]]
 """Each link is the uids of its two heads."""
@@ -48,7 +43,7 @@ class LinkCheck:
         """Return the links that are silent now. Those of an agent that has just started are among them."""
         return find_broken_links(self._read_view(), self._self_uid, self._live.config.heartbeat.timeout)
 
-    async def decide(self, rule: Callable[[Links], T]) -> T:
+    async def decide[T](self, rule: Callable[[Links], T]) -> T:
         """Apply a rule to the broken links. If they change its result, first give the heads time to connect."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._live.config.heartbeat.timeout):

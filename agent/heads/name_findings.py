@@ -5,8 +5,6 @@ resolve to this address. A head's own name does not count: Debian resolves it to
 of a head that does not run: DNS may have moved it to a survivor, and NAT can only be told from a mistake by an answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address
@@ -169,7 +167,7 @@ async def _resolve(name: str) -> set[str] | None:
             return {str(address[0]) for *_, address in await asyncio.wrap_future(start_lookup(name, None))}
     except TimeoutError:
         return None
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
 
 

@@ -1,7 +1,5 @@
 """This head's certificate, and the record of this head, which depends on it."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Awaitable, Callable

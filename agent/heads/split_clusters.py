@@ -1,7 +1,5 @@
 """Detects that a cluster has split. After `database recover`, the other heads may return and accept writes too."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta

@@ -6,8 +6,6 @@ of them follows the present leader: one of them must exchange packets with enoug
 A leave and an eviction need no such check: etcd removes no voter unless it is connected to a quorum of the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import combinations
 
@@ -42,7 +40,7 @@ def check_stop(
     """
     obstacle, reason = _find_obstacle(uid, heads, set(up).difference(shutting_down), members, broken)
     for other in sorted(shutting_down):
-        reason = Message("{}; {} is shutting down", reason, advice.head(other))
+        reason = Message(t"{reason}; {advice.head(other)} is shutting down")
     return StopCheck(uid, obstacle is None, obstacle, str(reason), steps=steps_of(reason) or UNSET)
 
 
@@ -55,7 +53,7 @@ def reason_not_to_interrupt(
     """
     for other, record in heads.items():
         if other != uid and record.version and is_rotating(record.ca_pem or ""):  # Its member is about to restart.
-            return Message("{} is rotating its CA", advice.head(other))
+            return Message(t"{advice.head(other)} is rotating its CA")
     urls = {other: record.peer_url for other, record in heads.items()}
     moved = {one.head_uid for one in members if urls.get(one.head_uid) != one.peer_url}  # etcd has its former URL.
     members = [replace(one, healthy=False) if one.head_uid in moved else one for one in members]
@@ -91,7 +89,7 @@ def _find_obstacle(
     if len(remaining) < needed:
         return StopObstacle.QUORUM, count
     if cut := _explain_cut(remaining, needed, broken):
-        return StopObstacle.QUORUM, Message("{}, but {}", count, cut)
+        return StopObstacle.QUORUM, Message(t"{count}, but {cut}")
     return None, count
 
 
@@ -103,14 +101,14 @@ def _explain_cut(voters: Sequence[EtcdMemberStatus], needed: int, broken: Links)
     if any(len(heard) - sum(uid in pair for pair in apart) >= needed for uid in heard):
         return None
     faults = [_describe_unheard(voter) for voter in voters if voter.is_unheard]
-    faults += [Message("the link between {} and {} is broken", *map(advice.head, pair)) for pair in apart]
+    faults += [
+        Message(t"the link between {advice.head(one)} and {advice.head(other)} is broken") for one, other in apart
+    ]
     return Message.join(", and ", faults)
 
 
 def _describe_unheard(voter: EtcdMemberStatus) -> Message:
     return Message(
-        "the answers of the etcd of {} do not arrive in time, "
-        "as when its disk is slow or a firewall closes its port {}",
-        advice.head(voter.head_uid),
-        voter.peer_url.rpartition(":")[2],
+        t"the answers of the etcd of {advice.head(voter.head_uid)} do not arrive in time, as when its disk is slow "
+        t"or a firewall closes its port {voter.peer_url.rpartition(':')[2]}"
     )

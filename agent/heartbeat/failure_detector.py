@@ -1,7 +1,5 @@
 """The failure detector: it decides which heads are up, from the heartbeats that this head and the others receive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """The finding about a head that comes and goes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from agent.base.text.advice import Message, command
@@ -29,13 +27,13 @@ def check_losses(losses: Mapping[str, int], self_uid: str) -> list[Finding]:
         if uid == self_uid:
             detail = f"its agent has started {count} times in the last hour after a crash or a power failure"
             todo = Message(
-                "see `{}`. If that shows no crash, check the head's power", command(*_SHOW_JOURNAL, root=True)
+                t"see `{command(*_SHOW_JOURNAL, root=True)}`. If that shows no crash, check the head's power"
             )
         else:
             detail = f"it was lost {count} times in the last hour without announcing a stop"
             todo = Message(
-                "run there `{}`. If that shows no crash or pause, check its power and the network between the heads",
-                command(*_SHOW_JOURNAL, on=uid, root=True),
+                t"run there `{command(*_SHOW_JOURNAL, on=uid, root=True)}`. If that shows no crash or pause, check "
+                t"its power and the network between the heads"
             )
         found.append(warning("heads", head_name(uid, self_uid), detail, todo, cause="head-unstable"))
     return found

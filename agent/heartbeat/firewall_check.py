@@ -1,7 +1,5 @@
 """Detects that this head accepts no connections. It then receives no heartbeats, although the other heads run."""
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog
@@ -25,7 +23,7 @@ class FirewallCheck:
 
     def __init__(self, detector: FailureDetector, peers: PeerClient, ports: str) -> None:
         self.todo = Message(
-            "open the {} in the firewall of this head, or else run there `{}`", ports, ctl("doctor", on="other")
+            t"open the {ports} in the firewall of this head, or else run there `{ctl('doctor', on='other')}`"
         )
         self._detector = detector
         self._peers = peers
@@ -80,11 +78,11 @@ def log_state_change(peer: MonitoredPeer, before: HeadState, *, is_alone: bool =
         case HeadState.DOWN if peer.stopped_at is not None:
             log.info("Head has stopped", **fields)
         case HeadState.DOWN if is_alone:
-            advice = Message("for the next steps: {}", ctl("status"))
+            advice = Message(t"for the next steps: {ctl('status')}")
             log.warning("Head is down", **fields, silence=silence, todo=Worded(advice))
         case HeadState.DOWN:
             todo = f"start its agent or, if it will not return, run: cw-headctl heads evict {peer.uid}"
-            advice = Message("if it will not return: {}", ctl("heads", "evict", peer.uid))
+            advice = Message(t"if it will not return: {ctl('heads', 'evict', peer.uid)}")
             log.warning("Head is down", **fields, silence=silence, todo=Worded(advice, todo))
         case HeadState.SUSPECT:
             log.info("Head is suspect", **fields, silence=silence if before is HeadState.UP else None)

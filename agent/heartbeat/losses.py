@@ -3,8 +3,6 @@
 The same file has the beginnings of each head's recent planned downtimes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime

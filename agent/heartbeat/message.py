@@ -1,7 +1,5 @@
 """The heartbeat message that each head sends to each other head."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated
 

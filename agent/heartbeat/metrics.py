@@ -1,7 +1,5 @@
 """Metrics of the heartbeats."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sized
 
 from prometheus_client.metrics_core import Metric

@@ -1,7 +1,5 @@
 """The state that the failure detector keeps for each other head."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Decides which heads are away after an orderly stop, as for a reboot, and still have time to return."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import NamedTuple
 

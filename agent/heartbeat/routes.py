@@ -1,7 +1,5 @@
 """The route on which other heads send their heartbeats."""
 
-from __future__ import annotations
-
 from agent.base.api.endpoint import Endpoint
 from agent.heartbeat.message import HEARTBEAT_PATH
 from agent.heartbeat.receiver import HeartbeatConnections

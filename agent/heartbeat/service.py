@@ -1,7 +1,5 @@
 """The heartbeat service: it sends this head's heartbeats to all other heads, and runs the failure detector."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable
@@ -31,7 +29,7 @@ MIN_RETRY_DELAY, MAX_RETRY_DELAY = 0.2, 2.0
 CONNECT_SPACING = 0.05
 """Seconds between the first connections to two heads. The process would keep the memory of simultaneous handshakes."""
 _MAX_LOGGED_REASONS = 1
-_TODO = Message("run there: {}", systemctl("status", "clusterware-head-agent"))
+_TODO = Message(t"run there: {systemctl('status', 'clusterware-head-agent')}")
 
 LAG_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 3.0)
 """Seconds."""

@@ -3,8 +3,6 @@
 The functions are pure. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from agent.config.sections import HeartbeatConfig

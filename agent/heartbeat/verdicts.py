@@ -1,7 +1,5 @@
 """The shared failure detector: the heads of a cluster agree in the database on which heads are down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from datetime import datetime
@@ -94,7 +92,7 @@ class SharedFailureDetector:
                 continue
             try:
                 await self._store.commit(change)
-            except (Conflict, PreconditionFailed, NotFound):
+            except Conflict, PreconditionFailed, NotFound:
                 continue  # Another head was faster. Its change wakes this loop again.
             except Unavailable as err:
                 if err.code != "no-space":

@@ -1,7 +1,5 @@
 """The doctor's check that the files which nodes boot are of the right kind, and not truncated."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -61,9 +59,7 @@ class FileRoleCheck:
         is_complete = all(role.filename in headers for role in roles)
         if not misfits:
             return DoctorCheckResult([], is_complete=is_complete)
-        todo = Message(
-            "set the right files, or undo the last change. See: {}", ctl("bootconfigs", "rollback", "--help")
-        )
+        todo = Message(t"set the right files, or undo the last change. See: {ctl('bootconfigs', 'rollback', '--help')}")
         detail = f"nodes may not boot: {join_some(sorted(set(misfits.values())))}"
         finding = warning(CHECK, "files", detail, todo, cause="file-of-wrong-kind", items=misfits)
         return DoctorCheckResult([finding], is_complete=is_complete)

@@ -1,7 +1,5 @@
 """Metrics of the objects, and of what uses the store's disk."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from msgspec.structs import asdict

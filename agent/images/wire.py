@@ -1,7 +1,5 @@
 """The requests and answers of the routes of objects and of their files. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import UNSET, Struct, UnsetType
@@ -87,9 +85,8 @@ class Share(Struct, frozen=True):
 
 
 class StoreUsageMeta(TypedDict):
-    """`has_entries` is always true. The `cw-headctl` of 0.16.0 reads it."""
+    """What the search could not check."""
 
-    has_entries: NotRequired[bool]
     caveats: NotRequired[Caveats]
 
 

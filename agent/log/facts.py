@@ -1,7 +1,5 @@
 """The values of a log line. Every output gets them through `sanitize_facts`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

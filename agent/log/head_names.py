@@ -1,7 +1,5 @@
 """Adds the names of heads to log lines. Log calls give only uids, which mean nothing to a reader."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, MutableMapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Command lines of journalctl for the lines of services."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess
@@ -18,8 +16,8 @@ DEFAULT_LINES = "100"
 ALL_NAMESPACES = "--namespace=*"
 """Without this option, journalctl omits the lines of a unit with LogNamespace=."""
 CLOSED_DIRECTORY = Message(
-    "A closed directory, such as /var/log, also hides the journal from the group systemd-journal. To find it: {}",
-    Command(("namei", "-l", "/var/log/journal")),
+    t"A closed directory, such as /var/log, also hides the journal from the group systemd-journal. To find it: "
+    t"{Command(('namei', '-l', '/var/log/journal'))}"
 )
 """Advice for a process that has the group, and still cannot read the journal."""
 _PROBE_TIMEOUT = 30.0
@@ -112,6 +110,6 @@ def _read_output(command: Sequence[str]) -> bytes:
         done = subprocess.run(
             command, env=journalctl_environment(), capture_output=True, timeout=_PROBE_TIMEOUT, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return b""
     return done.stdout

@@ -3,8 +3,6 @@
 This module needs only the standard library: `cw-headctl` uses it, and the daemon before it has loaded anything else.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
@@ -73,7 +71,7 @@ def stderr_is_journal() -> bool:
     device, _, inode = os.environ.get("JOURNAL_STREAM", "").partition(":")
     try:
         status, null = os.fstat(sys.stderr.fileno()), os.stat(os.devnull)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     if (device, inode) == (str(status.st_dev), str(status.st_ino)):
         return True

@@ -3,8 +3,6 @@
 The patterns are narrower than those for a support report, because programs match fields such as FILENAME exactly.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import threading

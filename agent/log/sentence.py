@@ -22,8 +22,6 @@ agent's own words and commands out of them, log a `Message` or a `Worded`. A `to
 so it must be a constant.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

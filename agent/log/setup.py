@@ -1,7 +1,5 @@
 """Logging with structlog: to the journal with fields, or to the terminal as readable lines."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging
@@ -11,10 +9,9 @@ from collections.abc import Callable, Mapping, MutableMapping
 from contextvars import Context, ContextVar
 from functools import partial
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, override
 
 import structlog
-from typing_extensions import override
 
 from agent.base.probe import Probe
 from agent.base.text.advice import Command, Worded
@@ -30,8 +27,6 @@ REQUEST_ID: ContextVar[str | None] = ContextVar("request_id", default=None)
 CALLER: ContextVar[Mapping[str, Any]] = ContextVar("caller", default={})  # noqa: B039  The dictionary is never modified.
 """The caller of the present request. Audit lines have all its fields, other lines only `peer`."""
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _NOT_FACTS = ("event", "level", "timestamp", "exception")
 _EVENT_QUOTAS: dict[str, Quota | None] = {
@@ -59,7 +54,7 @@ def flush_journal() -> None:
             processor.flush()
 
 
-def run_outside_request(work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+def run_outside_request[**P, R](work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
     """Call a function whose log lines do not belong to the present request. This includes tasks that it starts."""
     return Context().run(work, *args, **kwargs)
 

@@ -1,7 +1,5 @@
 """Limits how often an event is logged, so that no caller can flood the journal."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The thread that writes to the journal. Neither a slow journald nor many lines can block the event loop."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import queue

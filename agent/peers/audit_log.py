@@ -1,7 +1,5 @@
 """Journal messages about changes of the heads' records. `member_changes` has what every head logs on the members."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import structlog

@@ -1,16 +1,12 @@
 """The HTTPS client for the other members of the cluster."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache, partial
-from typing import Any, NamedTuple
-
-from typing_extensions import override
+from typing import Any, NamedTuple, override
 
 from agent.base.clock import Clock
 from agent.base.errors import NotFound, Unavailable
@@ -112,7 +108,7 @@ class HttpPeerClient(PeerClient):
             async for chunk in chunks:
                 if not self.is_current(target):
                     raise Unavailable(
-                        Message("the credentials for the stream of {} changed", advice.head(uid, "head ")),
+                        Message(t"the credentials for the stream of {advice.head(uid, 'head ')} changed"),
                         code=CREDENTIALS_CHANGED,
                     )
                 yield chunk
@@ -150,13 +146,13 @@ class HttpPeerClient(PeerClient):
             raise NotFound(f"no other head of this cluster has the uid {uid[:40]!r}")
         if not record.url:
             raise Unavailable(
-                Message("{} cannot be reached: its record has no url", advice.head(uid, "head ")), code="unreachable"
+                Message(t"{advice.head(uid, 'head ')} cannot be reached: its record has no url"), code="unreachable"
             )
         if not _has_ca(record.ca_pem or ""):
             raise Unavailable(
                 Message(
-                    "{} cannot be reached: its record has no ca_pem, or no CA certificate in it",
-                    advice.head(uid, "head "),
+                    t"{advice.head(uid, 'head ')} cannot be reached: its record has no ca_pem, or no CA "
+                    t"certificate in it"
                 ),
                 code="unreachable",
             )
@@ -167,8 +163,8 @@ class HttpPeerClient(PeerClient):
         """Raise NotAuthenticated unless the certificate is that of this head."""
         try:
             record = self._get_members().heads[uid]
-        except (KeyError, Unavailable):
-            raise NotAuthenticated(Message("the record of {} is gone", advice.head(uid, "head "))) from None
+        except KeyError, Unavailable:
+            raise NotAuthenticated(Message(t"the record of {advice.head(uid, 'head ')} is gone")) from None
         authenticate_server(certificate, uid, record, self._clock.now())
         if certificate is not None:
             self._certificate_ends[uid] = certificate.expires_at

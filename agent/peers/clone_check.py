@@ -1,7 +1,5 @@
 """Detects that this machine is a copy of another head. A copy has the uid and the keys of the original."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from agent.base.clock import Clock
@@ -41,16 +39,13 @@ async def check_not_cloned(
             return
     if isinstance(answer.data, dict) and answer.data.get("run") == run_id:
         return  # A former name of this machine still leads to this agent.
+    wipe_state = command("find", "/var/lib/clusterware-head-agent/", "-mindepth", "1", "-delete", root=True)
     raise Conflict(
         Message(
-            "another machine runs as {}, at {}. This machine, at {}, seems to be a "
-            "copy of it. To use the copy as a new head, run `{}`, set another [head] "
-            "uid, and start the agent. If the copy replaces the other machine, switch that machine off. {}",
-            head(identity.uid, "head "),
-            url,
-            identity.address,
-            command("find", "/var/lib/clusterware-head-agent/", "-mindepth", "1", "-delete", root=True),
-            next_step,
+            t"another machine runs as {head(identity.uid, 'head ')}, at {url}. This machine, at "
+            t"{identity.address}, seems to be a copy of it. To use the copy as a new head, run `{wipe_state}`, set "
+            t"another [head] uid, and start the agent. If the copy replaces the other machine, switch that machine "
+            t"off. {next_step}"
         ),
         code="copy",
     )

@@ -1,7 +1,5 @@
 """Name lookups that block nothing else while DNS does not answer."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import threading

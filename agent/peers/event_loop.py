@@ -1,15 +1,11 @@
 """The agent's event loop. aiohttp's client gets its addresses from the loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.peers.dns import is_address, start_lookup
 

@@ -1,7 +1,5 @@
 """The fields of a head's record, and their validation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Annotated

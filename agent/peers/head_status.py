@@ -1,7 +1,5 @@
 """The state of each head, and whether this head may act on it. Pure functions; times are arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from enum import StrEnum

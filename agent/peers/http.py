@@ -1,7 +1,5 @@
 """HTTP requests to other agents, limited in time and size."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -178,7 +176,7 @@ async def open_stream(
 
 def unreachable_error(name: Text, url: str, err: BaseException) -> Unavailable:
     """Return the error for one of `CLIENT_ERRORS`."""
-    return Unavailable(Message("{} cannot be reached at {}: {}", name, url, explain_error(err)), code="unreachable")
+    return Unavailable(Message(t"{name} cannot be reached at {url}: {explain_error(err)}"), code="unreachable")
 
 
 def api_url(url: str, path: str) -> str:
@@ -213,7 +211,7 @@ async def _read_chunks(response: aiohttp.ClientResponse, name: Text) -> AsyncIte
                 chunk = await response.content.readany()
         except CLIENT_ERRORS as err:
             raise Unavailable(
-                Message("the stream of {} broke: {}", name, describe_error(err)), code="unreachable"
+                Message(t"the stream of {name} broke: {describe_error(err)}"), code="unreachable"
             ) from err
         if not chunk:
             return

@@ -4,8 +4,6 @@ The latest changes are a field of the cluster's record, because the record of a 
 change may have no entry, because a stored cluster can be older than that field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from enum import StrEnum
 

@@ -8,8 +8,6 @@ this one. The history in `member_changes` tells the latter from a snapshot that 
 If that history is full or never had the join, or the site restores its own etcd, a snapshot looks like an eviction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum, StrEnum, auto
 

@@ -1,7 +1,5 @@
 """Requests to the agents of other heads."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
@@ -42,7 +40,7 @@ class PeerResponse:
         """The other head's time. None if the header Date is missing or not valid."""
         try:
             date = parsedate_to_datetime(self.headers.get("Date", ""))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return None
         return date if date.tzinfo is not None else None
 

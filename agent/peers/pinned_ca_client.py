@@ -1,7 +1,5 @@
 """The HTTPS client for agents that are not members of this head's cluster."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

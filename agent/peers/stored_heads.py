@@ -1,7 +1,5 @@
 """Decodes the stored records of the heads. Another version of the agent, or another program, may have written them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import urlsplit

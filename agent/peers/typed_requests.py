@@ -1,17 +1,13 @@
 """Sends the request of an endpoint to another head, and returns the data of its answer as their type."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.errors import NotFound, Unavailable
 from agent.peers.messages import MAX_RESPONSE_BYTES, PeerClient
-
-Data = TypeVar("Data")
 
 
 class UselessAnswer(Unavailable):
@@ -22,7 +18,7 @@ class UselessAnswer(Unavailable):
         self.summary = summary
 
 
-async def ask(
+async def ask[Data](
     peers: PeerClient,
     uid: str,
     endpoint: Endpoint[Data, Any, Any],

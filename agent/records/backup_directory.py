@@ -3,8 +3,6 @@
 Functions block, and raise OSError: call them in a thread.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -51,9 +49,8 @@ def has_backups(directory: Path) -> bool:
     except OSError as err:
         raise Unavailable(
             Message(
-                "cannot start with an empty database: {} may have backups, and cannot be listed: {}",
-                directory,
-                err.strerror,
+                t"cannot start with an empty database: {directory} may have backups, and cannot be listed: "
+                t"{err.strerror}"
             )
         ) from err
 
@@ -117,14 +114,14 @@ class UnusableLink(Unavailable):
 
     def __init__(self, link: Path) -> None:
         target = Path(os.path.realpath(link))
-        self.detail = Message("{} is a symbolic link to {}, where the agent cannot write", link, target)
+        self.detail = Message(t"{link} is a symbolic link to {target}, where the agent cannot write")
         fix = command("rm", link, root=True).then(command("mkdir", link)).then(command("mount", "--bind", target, link))
+        fix_and_restart = fix.then(systemctl("restart", "clusterware-head-agent"))
         self.todo = Message(
-            "use a bind mount, because the agent's sandbox does not allow such a link. The directory must belong to "
-            "clusterware-agent. Add the mount to /etc/fstab, and run `{}`",
-            fix.then(systemctl("restart", "clusterware-head-agent")),
+            t"use a bind mount, because the agent's sandbox does not allow such a link. The directory must belong "
+            t"to clusterware-agent. Add the mount to /etc/fstab, and run `{fix_and_restart}`"
         )
-        super().__init__(Message("cannot use the backup directory: {}; {}", self.detail, self.todo))
+        super().__init__(Message(t"cannot use the backup directory: {self.detail}; {self.todo}"))
 
 
 class BackupDirectory:
@@ -178,16 +175,13 @@ class BackupDirectory:
         selected = select_oldest_to_free_space(removable, needed + reserve - disk.free, valid)
         if not selected:
             occupied = sum(backup.bytes for backup in backups)
+            kept_free = f", and {format_bytes(reserve)} stay free" if reserve else ""
             raise Unavailable(
                 Message(
-                    "cannot write a backup: it needs up to {}{}. The disk of the state directory has {} free, and the "
-                    "backups on it occupy {}. Free space there, or use `database remove-backup`. To list the backups: "
-                    "{}",
-                    format_bytes(needed),
-                    f", and {format_bytes(reserve)} stay free" if reserve else "",
-                    format_bytes(disk.free),
-                    format_bytes(occupied),
-                    ctl("database", "backups"),
+                    t"cannot write a backup: it needs up to {format_bytes(needed)}{kept_free}. The disk of the "
+                    t"state directory has {format_bytes(disk.free)} free, and the backups on it occupy "
+                    t"{format_bytes(occupied)}. Free space there, or use `database remove-backup`. To list the "
+                    t"backups: {ctl('database', 'backups')}"
                 )
             )
         return selected

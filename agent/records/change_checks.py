@@ -1,7 +1,5 @@
 """The checks of a change that both record stores make, with the same errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sized
 
 from agent.base.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed

@@ -1,7 +1,5 @@
 """The records that describe a cluster, and those that a head keeps when it continues alone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Measures the commits of a store, and can pause them during a change of membership."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ These names are a stored form, so they must not change. What is unused is decide
 (`agent.files.references`). It uses such names only for what an object named before a change, and as hints for a scan.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import unicodedata

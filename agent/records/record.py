@@ -1,7 +1,5 @@
 """A record of the database, its kinds, and a fault in it."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

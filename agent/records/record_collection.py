@@ -1,11 +1,8 @@
 """Lists, gets, creates, replaces, patches and deletes the records of one kind. No concurrent change is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
-from typing import TypeVar
 from uuid import uuid4
 
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
@@ -14,8 +11,6 @@ from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
 from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore, split_into_commits
-
-T = TypeVar("T")
 
 ChangeCallback = Callable[[Record, Record], None]
 """Gets a record before and after a change, once the change is committed."""
@@ -36,7 +31,7 @@ class _StaleLink(PreconditionFailed):
     """A record that links to a renamed one may have changed. The client's precondition is not about that record."""
 
 
-async def retry_on_stale_revision(attempt: Callable[[], Awaitable[T]], expect: int | None = None) -> T:
+async def retry_on_stale_revision[T](attempt: Callable[[], Awaitable[T]], expect: int | None = None) -> T:
     """Repeat a read and a write if another change comes in between. Raises Conflict (`busy`) after many attempts.
 
     With `expect`, the revision that the client requires, PreconditionFailed is raised instead.

@@ -1,7 +1,5 @@
 """Describes the fields of one kind of record, and validates the bodies that clients send."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,10 +1,8 @@
 """The database: records with compare-and-set, and its maintenance."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Set
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -47,7 +45,6 @@ class Delete(Struct, frozen=True):
 
 
 Change = Put | Delete
-C = TypeVar("C", bound=Change)
 
 ReleaseBuilder = Callable[[Set[str] | None, Set[str]], Sequence[Put]]
 """Returns the records that keep files referenced after a restore. The arguments are the names of files that objects
@@ -186,7 +183,7 @@ class RecordStore(Protocol):
         ...
 
 
-def split_into_commits(changes: Iterable[C]) -> Iterator[list[C]]:
+def split_into_commits[C: Change](changes: Iterable[C]) -> Iterator[list[C]]:
     """Split the changes, in their order, into commits that etcd accepts."""
     batch: list[C] = []
     size = 0

@@ -1,7 +1,5 @@
 """What the answers of several features say about the records. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

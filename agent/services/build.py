@@ -1,7 +1,5 @@
 """Builds the supervision of services."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Findings about the services of this head and their health checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
@@ -150,7 +148,7 @@ def _has_passed(health_checker: HealthChecker, unit: Unit) -> bool:
 def warn_of_check_without_service(name: str) -> Finding:
     """Return the finding for a health check that names no service of this head."""
     todo = Message(
-        "correct the name in [check {}]. To list the names: `{}`. Then run `{}`", name, ctl("services"), RELOAD_AGENT
+        t"correct the name in [check {name}]. To list the names: `{ctl('services')}`. Then run `{RELOAD_AGENT}`"
     )
     detail = "it has a health check, but this head has no such service"
     return warning(_HEALTH_CHECKS, name, detail, todo, cause="service-missing")
@@ -167,7 +165,7 @@ def find_own_patterns(patterns: Sequence[str]) -> list[str]:
 
 def check_service_patterns(patterns: Sequence[str], units: Collection[str]) -> list[Finding]:
     """Return a finding for each pattern that matches none of the names and aliases of the units."""
-    todo = Message("install the service, or correct [services] patterns and run `{}`", ctl("setup", root=True))
+    todo = Message(t"install the service, or correct [services] patterns and run `{ctl('setup', root=True)}`")
     detail = "matches no service, so it supervises nothing"
     findings = []
     for pattern in patterns:

@@ -1,7 +1,5 @@
 """Metrics of the services."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric

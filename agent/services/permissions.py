@@ -1,7 +1,5 @@
 """Knows on which services polkit lets the agent act."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from agent.base.disks.disks import Disks

@@ -1,7 +1,5 @@
 """Services of this head: their states, actions, pauses of the restart policy, health checks, and journal."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """State about services that survives a restart of the agent: stops, restarts, pauses, unfinished requests."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The services of this head: their current states, actions, and the restart policy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

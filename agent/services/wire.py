@@ -1,7 +1,5 @@
 """The requests and answers of the routes of services. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import TypedDict
 

@@ -3,15 +3,13 @@
 Do not use pydbus.SystemBus(): that shared connection ends the process when dbus-daemon stops, and never reconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.base.waiting import wait_until
 
@@ -23,7 +21,6 @@ try:
 except ImportError as err:
     IMPORT_ERROR = str(err)
 
-T = TypeVar("T")
 
 CLOSED = "closed"
 """The name of a BusError without a connection."""
@@ -197,7 +194,7 @@ class BusConnection:
             self._pending_calls += 1
             send()
 
-    def on_signal(
+    def on_signal[T](
         self,
         sender: str,
         interface: str,

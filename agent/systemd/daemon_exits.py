@@ -1,7 +1,5 @@
 """Finds the daemons of groups that have ended by themselves, and without what systemd calls a failure."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import NamedTuple

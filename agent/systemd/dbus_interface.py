@@ -1,7 +1,5 @@
 """systemd's D-Bus interface (org.freedesktop.systemd1(5)): names, paths, signals and errors."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 import signal
@@ -279,14 +277,12 @@ def to_agent_error(err: BusError, doing: str) -> AgentError:
     word = err.name.rpartition(".")[2]
     if word in ("AccessDenied", "InteractiveAuthorizationRequired", "AuthFailed"):
         return Forbidden(
-            Message(
-                "this agent may not {}: run `{}` as root. {}", doing, ctl("config", "apply", root=True), POLKIT_DOWN
-            ),
+            Message(t"this agent may not {doing}: run `{ctl('config', 'apply', root=True)}` as root. {POLKIT_DOWN}"),
             code="not-allowed",
         )
     if "polkit" in err.message and "polkit" not in doing:  # systemd could not start polkit
         why = err.message.rstrip(".")
-        return DependencyFailed(Message("cannot {}: polkit does not answer ({}). Run: {}", doing, why, ctl("doctor")))
+        return DependencyFailed(Message(t"cannot {doing}: polkit does not answer ({why}). Run: {ctl('doctor')}"))
     if word == "UnitMasked":
         return UnitMasked(f"cannot {doing}: {err.message}")
     if word == "NoSuchUnit":

@@ -1,12 +1,8 @@
 """The service managers of --dev: the user's own systemd, the system's without changes, or none."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.base.errors import Forbidden
 from agent.base.text.advice import Message, command
@@ -16,7 +12,7 @@ from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import SystemdDisconnected, UnitEvent
 
 NO_SYSTEMD = "there is no systemd on this machine"
-SIMULATION_HINT = Message("for simulated services, run in a checkout: {}", command("make", "run"))
+SIMULATION_HINT = Message(t"for simulated services, run in a checkout: {command('make', 'run')}")
 READ_ONLY = "with --dev, the agent only shows the system's units"
 
 

@@ -1,7 +1,5 @@
 """Finds the parts of units that group others. It asks only those groups and their parts, never all units."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The results and the order of systemd's jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -1,7 +1,5 @@
 """Notices that the bus or systemd hangs. Without that, a lack of signals would look like a lack of changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What the agent must still read from systemd, because a signal has announced a change without its content."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Calls to systemd over D-Bus."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ An installation by pip may lack that library, which has no wheels. systemd would
 reports its start, so the two protocols are also here in the form that their manual pages give.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -3,8 +3,6 @@
 Closeness in time is no evidence: a script may stop one unit after the other. The order of the jobs is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum

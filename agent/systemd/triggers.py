@@ -1,7 +1,5 @@
 """Reads the sockets, timers and paths that start services."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Iterable
 from typing import Any

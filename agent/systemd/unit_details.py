@@ -1,7 +1,5 @@
 """Details of one unit, from its properties and the states of related units."""
 
-from __future__ import annotations
-
 import math
 import os
 import signal

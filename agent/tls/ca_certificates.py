@@ -1,7 +1,5 @@
 """Reads the CAs in the heads' records, and selects those that TLS may trust."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 All keys are EC P-256, which every version of OpenSSL and Go supports.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta

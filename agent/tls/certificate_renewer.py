@@ -1,7 +1,5 @@
 """Renews this head's certificate before it expires, and after this head's addresses change."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -4,13 +4,10 @@ They authenticate the server within the handshake, by the same rules as clients 
 nothing is sent to another machine that answers at the URL of a head.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Mapping
 from datetime import datetime
-
-from typing_extensions import override
+from typing import override
 
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Text

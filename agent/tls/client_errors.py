@@ -1,7 +1,5 @@
 """Converts the exceptions of aiohttp to messages for operators."""
 
-from __future__ import annotations
-
 import errno
 import os
 import ssl
@@ -61,7 +59,7 @@ def describe_error(err: BaseException, wording: Mapping[Failure, str] | None = N
 def explain_error(err: BaseException) -> Text:
     """Return what `describe_error` does, with the heads that a refused certificate concerns, or likely causes."""
     if isinstance(err, aiohttp.ClientConnectorCertificateError) and isinstance(err.certificate_error, WrongCertificate):
-        return Message("its certificate is not the right one: {}", err.certificate_error.explanation)
+        return Message(t"its certificate is not the right one: {err.certificate_error.explanation}")
     if classify_error(err)[0] is Failure.UNREACHABLE:
         return Message.of(describe_error(err), CONNECT_TIMEOUT_GUESS)
     return describe_error(err)

@@ -1,7 +1,5 @@
 """The members of the cluster at one moment."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Recognizes the CA of the first release, whose key all heads of a cluster had."""
 
-from __future__ import annotations
-
 import re
 
 from agent.tls.ca_certificates import parse_cas

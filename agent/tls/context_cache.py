@@ -1,10 +1,7 @@
 """A TLS context for the server that trusts the CAs of all heads."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 import structlog
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -13,13 +10,12 @@ from agent.tls.ca_certificates import parse_cas
 
 log = structlog.get_logger()
 
-C = TypeVar("C")
 
 _NO_CHECK_TIME = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL's x509_vfy.h, which Python does not name."""
 
 
-class ContextCache(Generic[C]):
+class ContextCache[C]:
     """Adds the CA of a new head to the present context, because each open connection keeps its context in memory."""
 
     def __init__(self, build: Callable[[C], ssl.SSLContext]) -> None:

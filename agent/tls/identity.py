@@ -1,7 +1,5 @@
 """The identity of this head: its certificate and its addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The files with this head's CA and certificate."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import shutil
@@ -128,13 +126,13 @@ class IdentityFiles:
         # A new address and a card that comes up late look the same here, so the head moves and tells the way back.
         if before and before != address and before not in self._head_addresses().addresses:
             self._abandoned_address = before
-            todo = Message("if that is a mistake, bring {} up, then {}", before, advise_address(before))
+            todo = Message(t"if that is a mistake, bring {before} up, then {advise_address(before)}")
             log.warning("Head address changed", before=before, address=address, todo=Worded(todo))
 
     def _read_reached_address(self) -> str | None:
         try:
             return str(ipaddress.ip_address((self._directory / _REACHED_ADDRESS_FILE).read_text("ascii").strip()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def _load_or_make_ca(self) -> CertificateAndKey:
@@ -182,15 +180,14 @@ class IdentityFiles:
 
 def advise_address(address: str) -> Message:
     """Return how to make a head use one of its addresses."""
-    return Message("set {} in [heads] network, and run `{}`", as_network(address), ctl("setup", root=True))
+    return Message(t"set {as_network(address)} in [heads] network, and run `{ctl('setup', root=True)}`")
 
 
 def advise_unmatched_network() -> Message:
     """Return what to do if `[heads] network` matches no address."""
     return Message(
-        "compare it with `{}`. Bring the interface up, or correct the value and run `{}`",
-        command("ip", "address"),
-        ctl("setup", root=True),
+        t"compare it with `{command('ip', 'address')}`. Bring the interface up, or correct the value and run "
+        t"`{ctl('setup', root=True)}`"
     )
 
 

@@ -1,7 +1,5 @@
 """Validation of the keys and CA certificates in a head's record."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 
@@ -46,7 +44,7 @@ def ssh_fingerprint(ssh_public: str) -> str:
     """Return the fingerprint of a public key, as `ssh-keygen -l` prints it."""
     try:
         raw = base64.b64decode(ssh_public.split()[1], validate=True)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return "unreadable"
     return "SHA256:" + base64.b64encode(hashlib.sha256(raw).digest()).decode().rstrip("=")
 

@@ -1,7 +1,5 @@
 """The names of this head's key files. Reads a private key and its certificate from one file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog
@@ -33,7 +31,7 @@ def read_key_file(path: Path) -> CertificateAndKey | None:
     except FileNotFoundError:
         return None
     except OSError as err:
-        raise Unavailable(Message("cannot read {}: {}", path, err.strerror)) from err
+        raise Unavailable(Message(t"cannot read {path}: {err.strerror}")) from err
     try:
         key = load_pem_private_key(raw, password=None)
         certificate = load_certificate(raw)
@@ -51,9 +49,7 @@ def damaged_file_error(path: Path, reason: str) -> Unavailable:
     """Return the error for a file that cannot be used."""
     return Unavailable(
         Message(
-            "cannot use {}: {}. Restore it from a backup. Or remove it: the next start creates a new one, and "
-            "the head may have to join its cluster again",
-            path,
-            reason,
+            t"cannot use {path}: {reason}. Restore it from a backup. Or remove it: the next start creates a new "
+            t"one, and the head may have to join its cluster again"
         )
     )

@@ -1,14 +1,11 @@
 """Limits the memory of a TLS connection: asyncio's buffer, and the size of the handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Callable
 from contextvars import ContextVar
-
-from typing_extensions import override
+from typing import override
 
 from agent.tls.system_policy import PolicyContext
 

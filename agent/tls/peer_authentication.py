@@ -4,8 +4,6 @@ TLS accepts a certificate from any CA in any head's record. So each request is c
 record of the head that the certificate names.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Sequence
@@ -81,21 +79,21 @@ def authenticate_head(
                 return _authenticate_by_certificate(members, peer, now)
             return _authenticate_by_address(members, peer, own_addresses)
         except NotAuthenticated as refusal:
-            reasons.append(Message("{}: {}", mode, refusal))
+            reasons.append(Message(t"{mode}: {refusal}"))
     cause = Message(
-        "this route is for other heads of the cluster, and the client is not one of them: {}",
-        Message.join("; ", reasons),
+        t"this route is for other heads of the cluster, and the client is not one of them: "
+        t"{Message.join('; ', reasons)}"
     )
     if not with_advice:
         raise Forbidden(cause, code="not-a-known-head")
     how = Message()
     if "certificate" in modes:
         how = Message(
-            "A head sends its certificate (curl --cert {}), unless [access] addresses admits it by its address. ",
-            _CERTIFICATE_PATH,
+            t"A head sends its certificate (curl --cert {_CERTIFICATE_PATH}), unless [access] addresses admits it "
+            t"by its address. "
         )
     raise Forbidden(
-        Message("{}. {}On a head of the cluster, run: {}", cause, how, _with_head(members.self_uid)),
+        Message(t"{cause}. {how}On a head of the cluster, run: {_with_head(members.self_uid)}"),
         code="not-a-known-head",
     )
 
@@ -104,12 +102,9 @@ def refuse_address(peer: AuthenticatedPeer, self_uid: str) -> Forbidden:
     """Return the error for a request that `[access] addresses = read` does not allow."""
     return Forbidden(
         Message(
-            "the client is authenticated as {} by its address alone, which only lists the services and the unused "
-            "files. Send its certificate (curl --cert {}), or set [access] addresses = all on the head that answers, "
-            "or run: {}",
-            advice.head(peer.uid, "head "),
-            _CERTIFICATE_PATH,
-            _with_head(self_uid),
+            t"the client is authenticated as {advice.head(peer.uid, 'head ')} by its address alone, which only "
+            t"lists the services and the unused files. Send its certificate (curl --cert {_CERTIFICATE_PATH}), or "
+            t"set [access] addresses = all on the head that answers, or run: {_with_head(self_uid)}"
         ),
         code="not-a-known-head",
     )
@@ -142,9 +137,9 @@ def _authenticate_by_certificate(members: ClusterMembers, peer: TlsPeer, now: da
     if record is None:
         if uid in members.evicted:
             raise NotAuthenticated(
-                Message("{} was removed from this cluster: it must join again", advice.head(uid, "head "))
+                Message(t"{advice.head(uid, 'head ')} was removed from this cluster: it must join again")
             )
-        raise NotAuthenticated(Message("it names {}, which has no record here", advice.head(uid, "head ")))
+        raise NotAuthenticated(Message(t"it names {advice.head(uid, 'head ')}, which has no record here"))
     return _check_certificate(certificate, uid, record, now)
 
 
@@ -155,22 +150,22 @@ def authenticate_server(
     if certificate is None:
         raise NotAuthenticated("it cannot be read")
     if (named := _read_uid(certificate)) != uid:
-        raise NotAuthenticated(Message("it belongs to {}", advice.head(named, "head ")))
+        raise NotAuthenticated(Message(t"it belongs to {advice.head(named, 'head ')}"))
     return _check_certificate(certificate, uid, record, now)
 
 
 def _check_certificate(certificate: PeerCertificate, uid: str, record: Head, now: datetime) -> AuthenticatedPeer:
     """Check the issuer, the key and the dates of a certificate that names this head."""
     if not record.ca_pem:
-        raise NotAuthenticated(Message("the record of {} has no ca_pem to check it against", advice.head(uid, "head ")))
+        raise NotAuthenticated(Message(t"the record of {advice.head(uid, 'head ')} has no ca_pem to check it against"))
     periods = tuple(certificate.validity_periods(record.ca_pem))
     if not periods:
         raise NotAuthenticated(
-            Message("it is not issued directly by a CA in the ca_pem of {}", advice.head(uid, "head "))
+            Message(t"it is not issued directly by a CA in the ca_pem of {advice.head(uid, 'head ')}")
         )
     if record.key_sha256 and record.key_sha256.lower() != certificate.key_sha256:
         raise NotAuthenticated(
-            Message("its key is not the one that the record of {} pins (key_sha256)", advice.head(uid, "head "))
+            Message(t"its key is not the one that the record of {advice.head(uid, 'head ')} pins (key_sha256)")
         )
     peer = AuthenticatedPeer(uid, "certificate", periods)
     if not peer.is_valid(now):

@@ -1,7 +1,5 @@
 """Reads the certificates that peers present."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from datetime import datetime

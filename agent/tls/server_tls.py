@@ -4,15 +4,13 @@ Both change while the server runs. A listener's context cannot be replaced, but 
 accepts a certificate if the CA of any record issued it. `agent.tls.peer_authentication` then checks each request.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Callable
 from time import monotonic
+from typing import override
 
 import structlog
-from typing_extensions import override
 
 from agent.base.errors import AgentError, Unavailable
 from agent.base.jobs.outage import Outage

@@ -1,7 +1,5 @@
 """The site's certificate for clients. Without one, clients get the head's own certificate."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 from datetime import datetime

@@ -4,8 +4,6 @@ A distribution builds its Python so that OpenSSL's configuration counts. Any oth
 security level and the oldest protocol by its own, and `ssl` cannot undo that. So ask the system's OpenSSL for them.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import ssl

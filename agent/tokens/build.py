@@ -1,7 +1,5 @@
 """Builds the making, listing and revoking of tokens."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 

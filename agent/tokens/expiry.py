@@ -1,7 +1,5 @@
 """Warns before a long-lived token that is in use expires. A restart of the agent forgets which ones are."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agent.base.text.advice import Message, ctl, moment, operands
@@ -56,9 +54,9 @@ class ExpiryWatch:
 def _describe(claims: Claims, now: datetime) -> Finding:
     verb = "expires" if claims.expires > now else "expired"
     end = moment(rfc3339(claims.expires), "at ")
-    detail = Message("the token of {} was used here within the last hour, and {} {}", claims.subject, verb, end)
-    todo = Message("give its client a new one: `{}`", replacement_command(claims))
+    detail = Message(t"the token of {claims.subject} was used here within the last hour, and {verb} {end}")
+    todo = Message(t"give its client a new one: `{replacement_command(claims)}`")
     if claims.token_id:
         revoke = ctl("token", "revoke", *operands(claims.token_id), root=True)
-        todo = Message("{}. When the client uses that, run `{}`", todo, revoke)
+        todo = Message(t"{todo}. When the client uses that, run `{revoke}`")
     return warning("token", claims.token_id or claims.subject, detail, todo, cause="token-expiring")

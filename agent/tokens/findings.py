@@ -1,7 +1,5 @@
 """The findings about tokens, and about the SSH key that signs them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import partial
@@ -59,9 +57,9 @@ def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:
     if not has_changed:
         return []
     detail = "the file has changed since the agent started. At the next restart, all tokens of this head become invalid"
+    manual = f"{DOCUMENTS}/reference/messages.md"
     todo = Message(
-        '`{}`, then make new tokens. To keep the old ones, see "New SSH host keys" in {}',
-        systemctl("restart", AGENT_UNIT),
-        f"{DOCUMENTS}/reference/messages.md",
+        t'`{systemctl("restart", AGENT_UNIT)}`, then make new tokens. To keep the old ones, see "New SSH host '
+        t'keys" in {manual}'
     )
     return [warning("SSH key", path, detail, todo, cause="ssh-key-changed")]

@@ -1,7 +1,5 @@
 """Makes and verifies tokens. They are JWTs (RFC 7519), signed with the SSH key of a head."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
@@ -129,7 +127,7 @@ def _check_own_key(signing: SigningKey, members: ClusterMembers) -> None:
     """Raise Conflict if the key is not the one in this head's record. All heads would refuse its tokens."""
     record = members.heads.get(members.self_uid)
     if record is None:
-        reason = Message("this head is not among the heads of its cluster. To see why: {}", ctl("status"))
+        reason = Message(t"this head is not among the heads of its cluster. To see why: {ctl('status')}")
         raise Conflict(reason, code="ssh-key")
     if record.ssh_public.split()[:2] != signing.ssh_public.split()[:2]:
         raise Conflict(

@@ -1,7 +1,5 @@
 """Tokens for the API. The agent signs them with the SSH host key, which only root and the agent can read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import timedelta

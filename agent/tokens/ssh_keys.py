@@ -1,7 +1,5 @@
 """Loads SSH keys for signing and verifying tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -112,7 +110,7 @@ def has_ssh_key_changed(auth: AuthConfig, environ: Mapping[str, str], origin: st
         if not auth.ssh_key.exists():
             return True
         return auth.ssh_key.with_name(f"{auth.ssh_key.name}.pub").read_text("ascii").split()[:2] != used.split()[:2]
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return False
 
 

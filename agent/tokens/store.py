@@ -1,7 +1,5 @@
 """The records of issued tokens. They make it possible to list and revoke tokens, and have no secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from datetime import datetime
 
@@ -80,7 +78,7 @@ class TokenStore:
         """Return the usable tokens of these heads, by id. It never fails, so that it keeps no head from going."""
         try:
             tokens = await self.all()
-        except (Unavailable, msgspec.ValidationError):
+        except Unavailable, msgspec.ValidationError:
             return {}
         return {
             token_id: token
@@ -137,11 +135,11 @@ class TokenStore:
             try:
                 return _build_record(read_signed_claims(token, self._registry.members))
             except Unauthorized as err:
-                raise NotFound(Message("it is not listed, and {}. Nothing was revoked", err)) from err
+                raise NotFound(Message(t"it is not listed, and {err}. Nothing was revoked")) from err
         if (end := self.unlisted_until) and TOKEN_ID.fullmatch(token_id):
             return TokenRecord("", (), "", end)
         raise NotFound(
-            Message("no token has the id {}. To list the tokens, run: {}", repr(token_id[:40]), ctl("token", "ls"))
+            Message(t"no token has the id {repr(token_id[:40])}. To list the tokens, run: {ctl('token', 'ls')}")
         )
 
 

@@ -1,7 +1,5 @@
 """Finds the ID of a token. cw-headctl imports this module, so it uses no library."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re
@@ -22,6 +20,6 @@ def read_token_id(token: str) -> str | None:
     try:
         payload = token.split(".")[1]
         token_id = json.loads(base64.urlsafe_b64decode(payload + "=="))["jti"]
-    except (LookupError, ValueError, TypeError, RecursionError):
+    except LookupError, ValueError, TypeError, RecursionError:
         return None
     return token_id if isinstance(token_id, str) and TOKEN_ID.fullmatch(token_id) else None

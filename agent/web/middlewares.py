@@ -1,7 +1,5 @@
 """The middlewares, in the order in which a request passes them. `ApiApplication` chains them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus

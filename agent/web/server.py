@@ -1,7 +1,5 @@
 """The listening sockets, and the start and stop of the HTTP server. A stop drops no request."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import grp
@@ -50,7 +48,7 @@ def open_sockets(config: Config) -> list[socket.socket]:
             sockets=sorted(addresses),
             configured=sorted((*config.api.listen, str(config.api.socket))),
             todo=Worded(
-                Message("run `{}`, then restart clusterware-head-agent.socket", ctl("config", "apply", root=True))
+                Message(t"run `{ctl('config', 'apply', root=True)}`, then restart clusterware-head-agent.socket")
             ),
         )
     return passed
@@ -189,13 +187,13 @@ def _wrap_request_factory(make_request: Callable[..., web.BaseRequest]) -> Calla
 
 async def _wait_until_idle(server: web.Server, listeners: Sequence[Listener], seconds: float) -> None:
     """Wait until every connection is closed or idle for so many seconds, but at most twice as long."""
-    # Without asyncio.timeout: after a bug this task is cancelled already, and Python 3.11.2 would cancel it again.
     now = asyncio.get_running_loop().time
-    deadline = now() + 2 * seconds
 
     def is_busy() -> bool:
         latest = max((c.idle_since for c in server.connections if isinstance(c, HttpConnection)), default=float("-inf"))
         return now() - latest < seconds or any(listener.handshaking for listener in listeners)
 
-    while now() < deadline and is_busy():  # noqa: ASYNC110
-        await asyncio.sleep(_POLL_INTERVAL)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(2 * seconds):
+            while is_busy():  # noqa: ASYNC110
+                await asyncio.sleep(_POLL_INTERVAL)

@@ -1,7 +1,5 @@
 """The endpoints of the health checks. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from typing import NotRequired, TypedDict
 
 from agent.base.api.endpoint import Endpoint

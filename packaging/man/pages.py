@@ -4,8 +4,6 @@ clusterware-head-agent(8) and cw-headctl(8) are made from their argument parsers
 the configuration. Their date is $SOURCE_DATE_EPOCH.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

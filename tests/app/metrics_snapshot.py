@@ -1,7 +1,5 @@
 """The sources of metrics of a head with fourteen peers, sixty services, and requests on every route."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from functools import partial

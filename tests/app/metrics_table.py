@@ -1,7 +1,5 @@
 """Writes the tables of docs/reference/metrics.md: `python -m tests.app.metrics_table`."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Findings about the agent: dependencies, loops, and configuration."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.app.findings import check_configuration, check_dependency, check_loops
@@ -27,13 +25,13 @@ def test_a_failure_that_another_finding_reports_is_not_repeated() -> None:
 
 
 def test_the_next_step_is_named_once() -> None:
-    finding = check_dependency("database member", Message("it does not answer: {}", SEE_MEMBER_JOURNAL))
+    finding = check_dependency("database member", Message(t"it does not answer: {SEE_MEMBER_JOURNAL}"))
     assert (finding.detail, finding.advice) == ("it does not answer", SEE_MEMBER_JOURNAL)
 
 
-@pytest.mark.parametrize("ending", ["", Message(": {}", "install a newer one")])
+@pytest.mark.parametrize("ending", ["", Message(t": {'install a newer one'}")])
 def test_a_problem_keeps_its_values(ending: Text) -> None:
-    problem = Message("{} refuses it", head("a" * 32))
+    problem = Message(t"{head('a' * 32)} refuses it")
     assert check_dependency("database", Message.of(problem, ending), "install a newer one").description == problem
 
 

@@ -1,7 +1,5 @@
 """A cluster whose agents have a bug in the scan of the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import bugs

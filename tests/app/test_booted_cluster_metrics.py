@@ -1,7 +1,5 @@
 """The metrics of each head show the state of the cluster."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

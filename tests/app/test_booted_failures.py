@@ -1,7 +1,5 @@
 """Failures while the agent runs: kill -9, full disks, and a stopped bus or journal."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import threading

@@ -1,7 +1,5 @@
 """Metrics of an installed agent."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.heads import Head

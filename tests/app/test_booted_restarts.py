@@ -1,7 +1,5 @@
 """Stopping, starting and reloading the daemon while it is used."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """What only the wiring of the whole agent decides."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The process of the daemon: start, reload, stop, and messages to systemd."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

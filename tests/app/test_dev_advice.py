@@ -48,7 +48,7 @@ INSTALL_ETCD = command("apt-get", "install", "etcd-server").then(systemctl("mask
     ],
 )
 def test_an_error_names_what_works_with_dev(systemd, given, expected):
-    error = MethodNotAllowed(Message("To fix it: {}", given), ["GET"])
+    error = MethodNotAllowed(Message(t"To fix it: {given}"), ["GET"])
 
     adapted = adapt_error(error, dev_mode(Path("/d"), SystemdAccess(systemd), None))
 

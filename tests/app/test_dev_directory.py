@@ -1,7 +1,5 @@
 """Which directories --dev accepts."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

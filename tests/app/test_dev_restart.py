@@ -1,7 +1,5 @@
 """A signal ends an agent with --dev at any moment of its restart."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

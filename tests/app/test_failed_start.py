@@ -1,7 +1,5 @@
 """What becomes of the connections that wait for an agent whose start fails."""
 
-from __future__ import annotations
-
 import http.client
 import select
 import socket

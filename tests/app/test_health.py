@@ -1,7 +1,5 @@
 """Alive is: the loops turn. Ready is: what it depends on can be used. Strangers learn names, not reasons."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace

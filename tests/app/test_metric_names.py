@@ -1,7 +1,5 @@
 """Names, labels and documentation of the metrics, and the counters that they read."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

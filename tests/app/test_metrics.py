@@ -1,7 +1,5 @@
 """GET /metrics of a real daemon, and the alert rules and the dashboard that use it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """What `status` says about a disk that the sandbox holds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Stored records and state files that are odd do not end the agent. If it must refuse to start, it names the file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

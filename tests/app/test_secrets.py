@@ -1,7 +1,5 @@
 """The repr of an object does not show its secrets."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The starts of an agent that crashes are delayed, and a start leaves the defaults of the libraries alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

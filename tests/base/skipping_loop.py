@@ -1,19 +1,11 @@
 """An event loop that does not wait: its clock jumps to the next timer."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
-
-from typing_extensions import TypeVarTuple, Unpack, override
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
+from typing import Any, Unpack, override
 
 
 class SkippingLoop(asyncio.SelectorEventLoop):
@@ -31,7 +23,7 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         return super().time() + self._skipping.skipped
 
     @override
-    def run_in_executor(
+    def run_in_executor[*Ts, T](
         self, executor: Executor | None, func: Callable[[Unpack[Ts]], T], *args: *Ts
     ) -> asyncio.Future[T]:
         """Run a function in a thread. Time is not skipped meanwhile."""
@@ -42,7 +34,7 @@ class SkippingLoop(asyncio.SelectorEventLoop):
 
     @override
     async def shutdown_default_executor(self, *timeout: float | None) -> None:
-        """Wait for the threads in real time. Since Python 3.12 this has a timeout, which must not be skipped."""
+        """Wait for the threads in real time. This has a timeout, which must not be skipped."""
         self._in_threads += 1
         try:
             await super().shutdown_default_executor(*timeout)
@@ -78,7 +70,7 @@ class _Selector(selectors.EpollSelector):
         return ready
 
 
-def without_waiting(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
+def without_waiting[**P](test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
     """Run a test in a SkippingLoop. It cannot use asynchronous fixtures."""
 
     @wraps(test)

@@ -1,7 +1,5 @@
 """Buckets of durations."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.histogram import Histogram

@@ -1,7 +1,5 @@
 """State files with content that the agent did not write."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

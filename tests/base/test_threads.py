@@ -1,7 +1,5 @@
 """Threads for calls that may never return."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`make bench`: runs the benchmarks of this checkout and of the last release in turn, and compares their figures."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

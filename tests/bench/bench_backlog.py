@@ -5,8 +5,6 @@
 The two agents are processes on loopback, each with its own database. The time runs from the first copy to the last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

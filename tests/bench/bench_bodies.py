@@ -1,7 +1,5 @@
 """What a large body costs the agent, on each route that takes one."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import re

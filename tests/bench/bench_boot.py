@@ -1,7 +1,5 @@
 """How soon a set is in force, and what else a change rewrites."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import statistics

@@ -5,8 +5,6 @@ how often what is cheap is repeated, and CASES, words of which the names of the 
 disks are in memory: on real ones every write to etcd costs an fsync more. Nothing else should run beside it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 

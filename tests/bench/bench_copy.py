@@ -6,8 +6,6 @@ The agents and nginx are processes on loopback, and all files are in $TMPDIR. Bo
 that of the medians. The heads' time includes an fsync, so the baseline is also shown with one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

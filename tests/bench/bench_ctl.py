@@ -4,8 +4,6 @@ The command runs as it is installed: compiled, started by its launcher, on the d
 turn; ratios are of medians.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import statistics

@@ -3,8 +3,6 @@
 A socket with Accept=yes leaves such a unit for each bad connection. The baseline is the same head without them.
 """
 
-from __future__ import annotations
-
 import itertools
 import statistics
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The baseline imports the same libraries, listens on a Unix socket and waits. Bot
 by nothing but what they do. Ratios are of medians over interleaved rounds.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -4,8 +4,6 @@ The agents are processes on loopback, with SQLite. Nothing else should run besid
 first connections time out before the last are open. The line `open` shows how many there were.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

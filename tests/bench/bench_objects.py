@@ -4,8 +4,6 @@ The figures are the agent's processor time until it is idle again. The baseline 
 records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

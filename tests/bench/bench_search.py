@@ -5,8 +5,6 @@ Each store gets a new agent, and each answer is checked. Times are CPU seconds. 
 The goals are a later search within 6 s and 400 MiB, and a stall of less than a second.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

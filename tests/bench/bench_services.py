@@ -4,8 +4,6 @@ Both servers run in one booted head and answer the same bytes over a Unix socket
 CPU is what the scheduler counted for all threads of the process.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import statistics

@@ -8,8 +8,6 @@ set, so the idle time begins only when the files are that old.
 The goals are 20 s for a later search, and 3 % of a core when idle.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

@@ -3,8 +3,6 @@
 A release runs its own benchmarks, because only those fit its code. So one pattern must read both outputs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

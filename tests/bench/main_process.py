@@ -1,7 +1,5 @@
 """The process of a unit that a benchmark measures."""
 
-from __future__ import annotations
-
 from tests.support.heads.head import UNIT, Head, wait_for
 
 

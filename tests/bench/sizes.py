@@ -1,7 +1,5 @@
 """The size of a run: full for figures, or tiny to test the benchmarks."""
 
-from __future__ import annotations
-
 import os
 
 TINY_VARIABLE = "BENCH_TINY"

@@ -1,7 +1,5 @@
 """A benchmark fails on a wrong answer, and without a figure."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

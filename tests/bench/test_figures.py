@@ -1,7 +1,5 @@
 """The comparison of the benchmarks with the last release."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.__main__ import find_benches

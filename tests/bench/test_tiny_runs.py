@@ -1,7 +1,5 @@
 """Each benchmark runs at a tiny size, gets right answers, and gives all its figures."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.__main__ import find_benches, run_bench

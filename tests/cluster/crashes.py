@@ -1,7 +1,5 @@
 """Crashes before a chosen change of a directory, and syncs that fail."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

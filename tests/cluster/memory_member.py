@@ -1,7 +1,5 @@
 """One of three heads of a cluster. Its records are in memory, its state directory is real, and it has no etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 

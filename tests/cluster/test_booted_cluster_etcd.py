@@ -1,7 +1,5 @@
 """The database on three booted heads, when members of etcd or their links fail."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

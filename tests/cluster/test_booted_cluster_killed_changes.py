@@ -1,7 +1,5 @@
 """The agent is killed during a change of the cluster. Afterwards there is the old state or the new one."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 

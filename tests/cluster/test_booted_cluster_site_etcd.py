@@ -1,7 +1,5 @@
 """A cluster on an etcd that the site runs, with TLS and client certificates."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.heads import Heads

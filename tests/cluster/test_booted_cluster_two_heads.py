@@ -1,7 +1,5 @@
 """A cluster of two heads without a witness."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

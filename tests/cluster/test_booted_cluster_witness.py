@@ -1,7 +1,5 @@
 """Two heads and a witness: the small third machine gives its vote, and is no head."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.booted.shared_cluster import CONFIG

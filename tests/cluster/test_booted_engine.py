@@ -1,7 +1,5 @@
 """The etcd of a single head under the real systemd: formed, killed, lost and recovered."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Mistakes in the set-up of heads with several networks are named, and the printed cure works."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

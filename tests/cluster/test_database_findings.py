@@ -1,7 +1,5 @@
 """Findings about the database: its age and size, and the members of etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
@@ -246,7 +244,7 @@ async def test_etcd_tells_which_members_are_connected(tmp_path):
 def test_without_a_quorum_no_other_finding_recommends_a_write():
     clean = ctl("database", "clean")
     button = FindingAction("Clean", "POST", "/database/clean")
-    full = warning("disk", "state", "it is full", Message("run `{}`", clean), button, cause="disk-full", command=clean)
+    full = warning("disk", "state", "it is full", Message(t"run `{clean}`"), button, cause="disk-full", command=clean)
     down = check_head_states("a", [HeadFacts("b", "", "down", {})], "minority", "")
     own = EtcdMemberStatus("a", "", healthy=False, has_no_leader=True)
     members = check_members([own, member("b", well=False)], "ab", "a", up="a")

@@ -1,7 +1,5 @@
 """What the routes of the membership refuse before they ask another head or etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

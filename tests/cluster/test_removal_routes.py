@@ -1,12 +1,9 @@
 """Which requests evict a head, and which make this head continue alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.heads.wire import RecordSource
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState

@@ -1,7 +1,5 @@
 """The evidence that a head's etcd does not run."""
 
-from __future__ import annotations
-
 import socket
 
 from agent.cluster.running_heads import is_refused

@@ -1,7 +1,5 @@
 """A head does not mix the records of its cluster with those of an etcd that the site runs."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The import of the first release's files: interrupted, refused, and after the second release has ignored them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

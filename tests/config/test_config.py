@@ -1,7 +1,5 @@
 """The configuration: typed values, and one clear line for each error."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Setting a key in a configuration file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -274,6 +274,6 @@ def test_what_the_editor_writes_is_read_back(text, name):
     try:
         before = loaded(text)
         after = load(Path("/head-agent.ini"), {}, set_key(HEAD + text, "files", "root", f"/s{name}x"))
-    except (ConfigError, FormError):
+    except ConfigError, FormError:
         return
     assert (after.files.root, after.files.keep) == (Path(f"/s{name}x"), before.files.keep)

@@ -1,7 +1,5 @@
 """An indented line below `keep` has more names of files, unless it is plainly a key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which directory services know the groups. tests/packaging/test_directory.py has a real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config.lookups import list_directory_sources

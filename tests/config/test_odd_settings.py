@@ -1,7 +1,5 @@
 """Settings that a library would refuse later, when nobody is watching."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

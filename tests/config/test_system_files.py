@@ -1,7 +1,5 @@
 """The system files that depend on the configuration."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

@@ -1,7 +1,5 @@
 """Contract tests of `FileStore`. Subclasses have the fixtures `files`, `put` and `link`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The contract of `RecordStore`. Subclass it with a `store` fixture (and `path` for backups)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Set
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The contract of `SystemdUnitManager` for single units. Subclass it with a `world` fixture."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The contract of `SystemdUnitManager`. Subclass it with a `world` fixture."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The copies of one head, without another head and without a running loop."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,13 +1,11 @@
 """Missing uploads keep arriving, in the order of their priority, while records change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops
@@ -42,7 +40,7 @@ class Source(OtherHead):
         return set()
 
     @override
-    async def read(self, uid, filename, spare_id, offset, note_private) -> AsyncGenerator[bytes, None]:
+    async def read(self, uid, filename, spare_id, offset, note_private) -> AsyncGenerator[bytes]:
         if offset:
             yield GOOD[offset:]
             return

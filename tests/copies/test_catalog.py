@@ -1,12 +1,9 @@
 """A change of one object costs the catalog little, and its answer is never older than the call."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.named_files import Listing, list_named_files, update_listing

@@ -1,7 +1,5 @@
 """Files travel between three agents on loopback. Each has its own database, so a test writes each record thrice."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

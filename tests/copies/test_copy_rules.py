@@ -1,7 +1,5 @@
 """The rules for this head's copies, without another head."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The state of a copy follows from the evidence."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

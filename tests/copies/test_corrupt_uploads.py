@@ -1,7 +1,5 @@
 """Only certain damage makes an upload corrupt, which withdraws its boot sets."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """`status` on any head names the head that lacks files, the heads that have them, and a command that works."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 
@@ -153,7 +151,7 @@ async def test_a_sync_is_not_advised_for_a_directory(heads: ThreeStores) -> None
 
 async def test_the_advice_of_another_head_is_for_that_head(heads: ThreeStores) -> None:
     heads.add("a", ONE, TWO)
-    heads.copies[THREE].failures["a"] = Message("To make room: {}", ctl("files", "rm"))
+    heads.copies[THREE].failures["a"] = Message(t"To make room: {ctl('files', 'rm')}")
     assert (await status(heads, ONE))[0].detail.endswith(f"cw-headctl --head {THREE} files rm")
     assert (await status(heads, THREE))[0].detail.endswith("cw-headctl files rm")
     assert (await status(heads, ONE))[0].description.commands == [ctl("--head", THREE, "files", "rm", on=THREE)]

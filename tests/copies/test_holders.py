@@ -1,15 +1,12 @@
 """Which head has which file, and what a head remembers of the others."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
-from typing import Literal
+from typing import Literal, override
 
 import msgspec
 import pytest
 from aiohttp import web
-from typing_extensions import override
 
 from agent.base.jobs.loops import Loops
 from agent.copies.holders.file_view import FileView, Holding, Inventory

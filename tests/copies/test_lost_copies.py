@@ -1,7 +1,5 @@
 """What the random histories have found, each in its shortest form."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

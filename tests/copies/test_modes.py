@@ -1,7 +1,5 @@
 """No file becomes more open by an upload or a copy, and a head opens only its own files for a boot set."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -3,8 +3,6 @@
 COPIES_HISTORIES is the number of histories, and SEED chooses others. `make soak` makes a long run.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A sync puts the recorded content back over a registered file with a new mtime only if that file is named."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

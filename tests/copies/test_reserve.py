@@ -1,7 +1,5 @@
 """A fetch leaves `[files] reserve` free. test_copies.py has the longer case, with a replaced file."""
 
-from __future__ import annotations
-
 from agent.config.values import DiskShare
 from tests.copies.three_heads import three_heads
 

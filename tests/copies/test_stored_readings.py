@@ -1,15 +1,12 @@
 """`checksums.json` is not lost when it cannot be read, and a burst of failures does not write it for each file."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.copies.local.checker import CopyChecker

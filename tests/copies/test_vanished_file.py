@@ -1,7 +1,5 @@
 """The journal tells a needed file that was lost from a new one."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.copies.three_heads import three_heads

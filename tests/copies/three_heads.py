@@ -3,8 +3,6 @@
 They talk to each other over TLS, and cw-headctl talks to them. No loop runs by itself: `work` runs each once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

@@ -1,7 +1,5 @@
 """An agent whose n-th write fails or kills it, and which restarts at once. Its etcd ends with it."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import mmap
@@ -51,7 +49,7 @@ async def retry(check):
     while True:
         try:
             return await check()
-        except (AssertionError, aiohttp.ClientError):
+        except AssertionError, aiohttp.ClientError:
             if time.monotonic() > deadline:
                 raise
         await asyncio.sleep(0.05)

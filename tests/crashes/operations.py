@@ -1,7 +1,5 @@
 """The operations that are interrupted, each with what must hold after the restart."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from pathlib import Path

@@ -4,8 +4,6 @@ CRASH_POINTS is the number of trials for each operation, or `all`. SEED chooses 
 A kill keeps the page cache, so this is no test of a power failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The shapes of JSON in docs/reference/json.md, such as `{name, more: [{field}]}`, `[x]` or `{uid: {...}}`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Every command that only reads, at a terminal of 80 columns, against the real daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

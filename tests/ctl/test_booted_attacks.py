@@ -1,7 +1,5 @@
 """A local user against root's command and against the agent, by exchanging places under their hands."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """cw-headctl on a head: backups, the trash, and having root's files follow the configuration."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 

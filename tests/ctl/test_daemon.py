@@ -1,7 +1,5 @@
 """cw-headctl against the real daemon. Its JSON is what docs/reference/json.md says."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -149,7 +147,7 @@ async def test_records_are_saved_edited_and_loaded_and_a_restore_shows_the_way_b
 
 
 async def test_the_printed_cas_verify_the_head(operator: Operator) -> None:
-    """The printed CAs are enough, also with the strict rules that Python 3.13 has by default."""
+    """The printed CAs are enough, also with the strict rules that Python has by default."""
     trust = ssl.create_default_context(cadata=await operator.run("ca"))
     trust.verify_flags |= ssl.VERIFY_X509_STRICT
     port = operator.daemon.config.read_text().partition("listen = 127.0.0.1:")[2].split()[0]

@@ -1,7 +1,5 @@
 """--json: every failure is data, and every result says whether something has changed."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The screens of a cluster at 80 columns: names, the leader, the grid of services, and commands to copy."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -39,7 +37,7 @@ pytestmark = pytest.mark.release
 REPAIR = advice.command("/opt/site/bin/repair", "--store", f"/srv/a. b, c/{'x' * 70}", "--now")
 FINE = ok("disk", "file store", "10 % used")
 DOWN = failed(
-    "heads", THREE, "it is down", Message("remove it with `{}`", advice.ctl("heads", "evict", THREE)), cause="head-down"
+    "heads", THREE, "it is down", Message(t"remove it with `{advice.ctl('heads', 'evict', THREE)}`"), cause="head-down"
 )
 
 
@@ -98,7 +96,7 @@ def test_a_finding_names_its_head_and_has_its_command_on_one_line(tmp_path: Path
     assert "heads, rack c: it is down" in pipe
 
 
-@pytest.mark.parametrize("todo", [Message("use {}, then wait", REPAIR), Message("`{}`", REPAIR), "correct it"])
+@pytest.mark.parametrize("todo", [Message(t"use {REPAIR}, then wait"), Message(t"`{REPAIR}`"), "correct it"])
 def test_the_command_of_a_finding_is_never_wrapped(tmp_path: Path, todo: Text) -> None:
     finding = failed("files", "store", "it is odd", todo, cause="odd", command=REPAIR)
     with scripted(tmp_path, cluster(finding)) as agent:
@@ -108,7 +106,7 @@ def test_the_command_of_a_finding_is_never_wrapped(tmp_path: Path, todo: Text) -
 @pytest.mark.parametrize("option", [("--head", "rack-b"), ("--all-heads",)])
 def test_advice_of_another_head_acts_on_that_head(tmp_path: Path, option: tuple[str, ...]) -> None:
     todo = Message(
-        "see `{}`, then `{}`", advice.command("journalctl", "-u", "dnsmasq"), advice.ctl("services", "start", "dnsmasq")
+        t"see `{advice.command('journalctl', '-u', 'dnsmasq')}`, then `{advice.ctl('services', 'start', 'dnsmasq')}`"
     )
     with scripted(tmp_path, cluster(failed("services", "dnsmasq", "it has failed", todo, cause="failed"))) as agent:
         screen = words(on_screen(agent.socket, *option, "status"))
@@ -121,7 +119,7 @@ def test_advice_of_another_head_acts_on_that_head(tmp_path: Path, option: tuple[
 def test_an_error_names_the_head(tmp_path: Path, name: str, shown: str) -> None:
     answers = {
         **cluster(heads={TWO: head(TWO, name)}),
-        "GET /head/files/trash": refused(500, Message("{} is odd", advice.head(TWO, "head "))),
+        "GET /head/files/trash": refused(500, Message(t"{advice.head(TWO, 'head ')} is odd")),
     }
     with scripted(tmp_path, answers) as agent:
         assert on_screen(agent.socket, "files", "trash") == [f"cw-headctl: cannot list the trash: {shown}"]

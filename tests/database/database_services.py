@@ -1,7 +1,5 @@
 """The cleaner and the backups over a database in memory and a real directory of backups."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backups are written, listed, removed and restored."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import lzma
@@ -9,9 +7,9 @@ import os
 import stat
 from collections.abc import Callable
 from pathlib import Path
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
 from agent.database.backups import BackupManager

@@ -1,7 +1,5 @@
 """The plan of a clean, and the backups that are kept."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 

@@ -1,18 +1,15 @@
 """A clean shows a plan, writes a backup, and performs the plan."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import tempfile
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner

@@ -1,12 +1,10 @@
 """In a cluster, one head at a time cleans, and removes the records of removed heads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.api.progress import Progress
 from agent.base.errors import Conflict, DependencyFailed, Unavailable

@@ -1,7 +1,5 @@
 """The agent makes a backup each day by itself: the first one a minute after its start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

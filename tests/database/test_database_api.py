@@ -1,14 +1,12 @@
 """Cleans, backups and restores over HTTP."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import override
 
 import aiohttp
 import pytest
 from aiohttp import web
-from typing_extensions import override
 
 from agent.base.jobs.loops import Loops
 from agent.database.wire import FORMAT

@@ -1,13 +1,11 @@
 """Records, backups or the lock change between the plan of a clean or a load and its steps."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable

@@ -1,7 +1,5 @@
 """The limit of all objects applies to the result of a load, and not to each of its commits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

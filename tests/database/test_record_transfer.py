@@ -1,7 +1,5 @@
 """Records are saved as JSON, and loaded again."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """What a restore and its plan say about files."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A wrong load is refused without parsing all its records at once."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

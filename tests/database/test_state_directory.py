@@ -1,7 +1,5 @@
 """How full a disk is."""
 
-from __future__ import annotations
-
 import os
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`make demo` and `make run`. The script `start` prepares and runs this."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The heads of the demo, whether they are booted or run with --dev, and the requests that they get."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -12,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.ctl.client.connection import AgentEndpoint, send_request
 from tests.demo import samples
@@ -24,8 +22,6 @@ END_WITH_PARENT = ("setpriv", "--pdeathsig", "TERM") if shutil.which("setpriv") 
 """Before a command: it ends even if the demo is killed."""
 _TOKEN_PATHS = ("/heads/down", "/database/clean")
 _PUBLIC_PATH = "/head/peerurl"
-
-T = TypeVar("T")
 
 
 class DemoHead(ABC):
@@ -176,7 +172,7 @@ class Site:
         return unused == {*samples.UNUSED, samples.DEAD_UPLOAD}
 
 
-def select_target(heads: Sequence[T]) -> T:
+def select_target[T](heads: Sequence[T]) -> T:
     """Return the head that answers the requests: the second one, if there are several."""
     return heads[1] if len(heads) > 1 else heads[0]
 

@@ -1,7 +1,5 @@
 """The demo on agents with --dev, for users and machines that cannot boot a head."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Sample services for agents with --dev, and how they run in the user's own systemd."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Iterator

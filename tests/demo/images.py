@@ -1,7 +1,5 @@
 """A small file store with real images, and the objects that refer to some of them."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from pathlib import Path

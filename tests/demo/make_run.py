@@ -1,7 +1,5 @@
 """`make demo` without a terminal, and `make run` on a pseudo-terminal, as a person runs it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -80,7 +78,7 @@ def try_make_run(*variables: str, wrap: Callable[..., Sequence[str]] = lambda *a
             promised = (0, 3) if "status 3 if" in meaning else (3,) if "status 3" in meaning else (0,)
             assert status in promised, f"{command}: {shell.screen}"
             if "json.tool" in command:
-                uncoloured = re.sub(r"\x1b\[[\d;]*m", "", shell.screen)  # json.tool has colours since Python 3.14.
+                uncoloured = re.sub(r"\x1b\[[\d;]*m", "", shell.screen)  # json.tool has colours.
                 assert json.loads(uncoloured)["success"] is True, f"{command}: {shell.screen}"
             outputs.append(shell.screen)
     assert STOPPED in make.screen, make.screen

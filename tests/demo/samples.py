@@ -1,7 +1,5 @@
 """A store of small sample files, and the records that name most of them. It needs no other program."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What `make demo` and `make run` print."""
 
-from __future__ import annotations
-
 import json
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """A few services with real, small programs, for a head that has none of the platform's own."""
 
-from __future__ import annotations
-
 from tests.support.heads.layers import PYTHON
 
 PROGRAM = "/usr/local/lib/cw-demo-service"

@@ -1,7 +1,5 @@
 """`python -m tests.demo.simulated_agent BUS --dev DIRECTORY`: an agent whose systemd is the simulated one at BUS."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The tests' fake systemd, with sample services for one head. Call `prepare_simulation` before importing this."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """Finds or fetches what the simulated systemd needs: PyGObject, dbus-daemon and the library dbus-fast."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import pwd

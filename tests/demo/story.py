@@ -1,7 +1,5 @@
 """`make demo`: the ten requests of the specification. Each answer is printed, and checked against its effect."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The test heads disappear when the process that booted them is killed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`make demo` and `make run` as a newcomer sees them: on booted heads, and on a machine that systemd runs."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 

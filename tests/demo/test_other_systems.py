@@ -1,7 +1,5 @@
 """`make demo` and `make test` as root in a default Docker container, and `make demo` on RHEL 9."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """`make demo` and `make run` where no head can boot, as a newcomer sees them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -36,7 +34,7 @@ def test_the_demo_sends_the_ten_requests_to_a_cluster() -> None:
     assert "simulated" in output.partition("2. GET /head/services")[0]
     assert "simulated" in output.partition("answers are right")[2]
     assert "BEGIN CERTIFICATE" not in output
-    assert "Run: cw-headctl services logs" not in output
+    assert "To see why: cw-headctl services logs" not in output
     assert "make demo FULL=1" in output
 
 

@@ -1,7 +1,5 @@
 """The demo on booted heads: containers with systemd, the installed agent and a few services."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`make run`: commands to try, and scripts that crash a service and switch the power of a head."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

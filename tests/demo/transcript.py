@@ -1,7 +1,5 @@
 """Runs the requests and commands of `make demo`, and prints each with its answer."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`cw-headctl status` in a cluster with several problems at once."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

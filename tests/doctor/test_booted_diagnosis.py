@@ -1,7 +1,5 @@
 """cw-headctl status and doctor on a head with one fault after another."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

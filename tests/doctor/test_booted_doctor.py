@@ -1,7 +1,5 @@
 """The doctor's local checks on a booted head: the unit, the socket, and the journal."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

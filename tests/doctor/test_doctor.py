@@ -1,7 +1,5 @@
 """The doctor: runs all checks together, and always makes a report."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 
@@ -180,11 +178,11 @@ CHGRP = command("chgrp", "agent", "/srv/a b")
 @pytest.mark.parametrize(
     ("detail", "todo", "line"),
     [
-        ("it is odd", Message("run `{}`", CHGRP), CHGRP),
-        ("it is odd", Message("run `{}`, then `{}`", command("sync"), CHGRP), None),
-        ("it is odd", Message("run `{}`", command("sync").then(command("dd", "of=/srv/a"))), None),
+        ("it is odd", Message(t"run `{CHGRP}`"), CHGRP),
+        ("it is odd", Message(t"run `{command('sync')}`, then `{CHGRP}`"), None),
+        ("it is odd", Message(t"run `{command('sync').then(command('dd', 'of=/srv/a'))}`"), None),
         ("it is odd", "mend it", CHGRP),
-        (Message("it is odd. Run `{}`", CHGRP), "mend it", None),
+        (Message(t"it is odd. Run `{CHGRP}`"), "mend it", None),
     ],
 )
 async def test_for_a_command_with_a_path_the_reader_is_sent_to_that_head(

@@ -1,7 +1,5 @@
 """What a head reports, answers and logs if etcd times out although the heads are up."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Findings: order, duplicates, redacted paths, durations."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.text.advice import command, ctl

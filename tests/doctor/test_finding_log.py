@@ -1,7 +1,5 @@
 """Every finding is in the journal, from its beginning to its end."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
@@ -25,7 +23,7 @@ UID = "3f" * 16
 OTHER = "4e" * 16
 FILLING = warning("disk", "file store", "the disk is nearly full", "free space", cause="disk-full")
 FULL = failed("disk", "file store", "the disk is full", "free space", cause="disk-full")
-DOWN = failed("heads", UID, "it is down", Message("run `{}`", ctl("heads", "evict", UID)), cause="head-down")
+DOWN = failed("heads", UID, "it is down", Message(t"run `{ctl('heads', 'evict', UID)}`"), cause="head-down")
 NO_RESULT = DoctorCheckResult([], is_complete=False)
 
 
@@ -65,7 +63,7 @@ async def test_runs_in_quick_succession_confirm_nothing():
 async def test_a_line_has_the_subject_the_cause_the_id_and_the_advice():
     HEAD_NAMES.update({UID: "north", OTHER: "south"})
     unheard = replace(
-        warning("links", UID, Message("it is not heard by {}", head(OTHER)), DOWN.advice, cause="head-not-heard"),
+        warning("links", UID, Message(t"it is not heard by {head(OTHER)}"), DOWN.advice, cause="head-not-heard"),
         journal=("a line",),
     )
     raised, cleared = await Clinic().runs([unheard], [unheard], [])
@@ -134,19 +132,23 @@ def test_the_checks_run_although_nobody_asks_and_the_state_disk_fails():
         runner.run(wait())
 
 
+A = ctl("a")
+B = ctl("b")
+
+
 @pytest.mark.parametrize(
     ("template", "shown"),
     [
-        ("correct the clock: `{}`, `{}`", "Correct the clock: cw-headctl a"),
-        ("run there `{}`; if it will not come back, remove it with `{}`", "Run there: cw-headctl a"),
-        ("run `{}`, correct the unit file, then run `{}`", "Run: cw-headctl a"),
-        ("use `{}` only if their data are lost. Then run `{}`", "Use `cw-headctl a` only if their data are lost"),
-        ("restore the key. Or run `{}` and `{}`", "Restore the key"),
-        ("add a head. To print the command: `{}`. Then `{}`", "Add a head. To print the command: cw-headctl a"),
+        (t"correct the clock: `{A}`, `{B}`", "Correct the clock: cw-headctl a"),
+        (t"run there `{A}`; if it will not come back, remove it with `{B}`", "Run there: cw-headctl a"),
+        (t"run `{A}`, correct the unit file, then run `{B}`", "Run: cw-headctl a"),
+        (t"use `{A}` only if their data are lost. Then run `{B}`", "Use `cw-headctl a` only if their data are lost"),
+        (t"restore the key. Or run `{A}` and `{B}`", "Restore the key"),
+        (t"add a head. To print the command: `{A}`. Then `{B}`", "Add a head. To print the command: cw-headctl a"),
     ],
 )
 def test_the_message_has_the_first_step_and_the_field_has_all(template, shown):
-    advice = Message(template, ctl("a"), ctl("b"))
+    advice = Message(template)
     finding = replace(warning("disk", "store", "it is full", advice, cause="disk-full"), id="abc")
     journal = FindingLog(MemoryState(), lambda uid: False)
     with log_lines() as lines:

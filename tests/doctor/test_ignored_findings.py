@@ -1,7 +1,5 @@
 """Ignored findings: their IDs, and when they count again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Each check tells the doctor what it could not examine, so that an ignored finding stays ignored."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator, Sequence

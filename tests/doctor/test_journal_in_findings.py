@@ -1,7 +1,5 @@
 """Who gets the lines of a program in a finding."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

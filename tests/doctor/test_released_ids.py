@@ -3,8 +3,6 @@
 Never change an ID here. If a test fails after a rewording, put the former sentence into agent/compat/finding_ids.py.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

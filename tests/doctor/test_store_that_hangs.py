@@ -1,7 +1,5 @@
 """The commands that an operator tries when the store hangs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

@@ -1,7 +1,5 @@
 """Secrets are masked in a support report."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

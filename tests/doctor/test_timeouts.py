@@ -1,7 +1,5 @@
 """A timeout shows no cause: what a starved agent reports, answers and logs."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Like cw-headctl(8) in packaging/man/pages.py, the page comes from the argument p
 use argparse's formatter, whose output depends on the version of Python and on the terminal.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from argparse import Action, ArgumentParser

@@ -1,7 +1,5 @@
 """Reads the samples and the tables of the page about the specification's endpoints."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Writes the tables of endpoints in the manual from the route table: `python -m tests.documents.endpoint_table`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

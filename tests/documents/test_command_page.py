@@ -1,7 +1,5 @@
 """docs/reference/commands.md has the commands of cw-headctl."""
 
-from __future__ import annotations
-
 from tests.documents.command_page import DOCUMENT, render_page
 
 

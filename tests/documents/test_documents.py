@@ -1,7 +1,5 @@
 """Links, commands, requests and file names in the documents are valid."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The documented endpoints are those of the route table."""
 
-from __future__ import annotations
-
 import re
 
 from agent.web.router import RouteAccess

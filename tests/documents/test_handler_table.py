@@ -1,7 +1,5 @@
 """The table in docs/developers/architecture.md leads from each endpoint of the specification to its handler."""
 
-from __future__ import annotations
-
 import re
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """The table in docs/developers/architecture.md has the background jobs of the code."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tables of limits, for administrators and for developers, have the limits of the code."""
 
-from __future__ import annotations
-
 import re
 
 from agent.base import checksums

@@ -1,7 +1,5 @@
 """The manual pages: nothing that a command, an option or a key has to say is missing, and all of it is sound roff."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

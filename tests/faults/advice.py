@@ -1,7 +1,5 @@
 """Tries an advised command: one that only reads as printed, and any other as far as a dry run goes."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -8,8 +8,6 @@
 A dependency can be gone, hung, slow, full or read-only. The tests leave out the faults that it cannot have.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

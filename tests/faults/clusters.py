@@ -1,7 +1,5 @@
 """Clusters of the heads of a `Site`, in a private network. Their fake systemd runs a real etcd."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Awaitable
 from functools import partial

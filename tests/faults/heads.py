@@ -1,7 +1,5 @@
 """Whole agents as processes, each with a bus and a fake systemd. The test can skip their time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -14,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -32,8 +30,6 @@ STEP = 0.5
 _NOT_INSTALLED = "static files"
 _FACTS = {"finding": "id", "subject": "subject", "cause": "cause"}
 _numbers = itertools.count()
-
-T = TypeVar("T")
 
 
 class Usage(NamedTuple):
@@ -184,7 +180,7 @@ class Site:
         yield
         self.heads.append(head)
 
-    async def hurry(self, work: Awaitable[T]) -> T:
+    async def hurry[T](self, work: Awaitable[T]) -> T:
         """Skip time until the work ends, as by a timeout of the agent."""
         task = asyncio.ensure_future(work)
         while not task.done():

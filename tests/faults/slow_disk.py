@@ -1,7 +1,5 @@
 """The checks of a disk that is slow."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands in errors and findings run as printed."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 

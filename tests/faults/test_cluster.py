@@ -4,8 +4,6 @@ Not covered: what the other heads report when the disk of one head is full or re
 meanwhile, and the return of a read-only disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from functools import partial

@@ -1,7 +1,5 @@
 """Faults of DNS, on a single head. test_cluster.py has the names of other heads."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

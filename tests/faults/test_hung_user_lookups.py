@@ -1,7 +1,5 @@
 """The directory service hangs while the agent runs. Only the names of users and groups are missing."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Faults of the journal. The agent has a /run of its own, in which the test plays journald."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import socket

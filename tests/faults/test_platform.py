@@ -1,7 +1,5 @@
 """Faults of the platform."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

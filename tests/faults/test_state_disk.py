@@ -1,7 +1,5 @@
 """Faults of the state disk, on a single head."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager

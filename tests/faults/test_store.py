@@ -1,7 +1,5 @@
 """Faults of the file store."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable

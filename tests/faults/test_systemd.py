@@ -4,8 +4,6 @@ A bus at its limit of pending calls is covered only in tests/systemd/test_unit_m
 without a whole agent.
 """
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Booted heads that the cases share. Each case uses names of its own, and removes what it changed for all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Values as other programs print them, and as people type them."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from collections.abc import Iterator

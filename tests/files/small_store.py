@@ -1,7 +1,5 @@
 """A file service over a small store in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.records.record import Kind, Record

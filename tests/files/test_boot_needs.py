@@ -1,7 +1,5 @@
 """Whatever a boot configuration names is there, or there is a finding."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

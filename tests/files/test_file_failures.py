@@ -1,7 +1,5 @@
 """What an error prevents shows in the exit status, the JSON, the journal and a finding."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Findings about the file store: the platform's token, disks, and the trash."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

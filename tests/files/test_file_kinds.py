@@ -1,7 +1,5 @@
 """`detect_kind` on made-up headers. `tests/files/test_file_kinds_of_real_images.py` has real images."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

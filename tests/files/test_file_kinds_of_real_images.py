@@ -1,7 +1,5 @@
 """`detect_kind` on real images, made by the tools that make them on a head."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

@@ -1,17 +1,14 @@
 """The journal names each file that goes to the trash, comes back or is deleted, and says who or what did it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
 from collections.abc import AsyncIterator, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.threads import Threads

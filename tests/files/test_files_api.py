@@ -1,7 +1,5 @@
 """The routes below /head/files, with a file store in memory."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

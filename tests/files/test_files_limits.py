@@ -1,7 +1,5 @@
 """Endless answers and many URLs, with a complete agent under a cap on memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path

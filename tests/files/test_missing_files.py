@@ -1,7 +1,5 @@
 """Files to which objects refer and that are not in the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.records.record import Kind, Record

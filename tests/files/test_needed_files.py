@@ -1,7 +1,5 @@
 """A change says what it breaks, the needed file stays, and the status tells the truth. With a complete agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A slow periodic search skips runs of its loop. Nothing else waits for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Unavailable

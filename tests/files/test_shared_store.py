@@ -1,7 +1,5 @@
 """Heads that use one directory as their store notice that. A copy of a store is not shared."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

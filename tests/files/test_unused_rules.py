@@ -1,7 +1,5 @@
 """The rules for unused files and for the expiry of trash."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

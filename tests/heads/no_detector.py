@@ -1,7 +1,5 @@
 """The cluster view of a head without a failure detector."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agent.base.text.formatting import rfc3339

@@ -1,7 +1,5 @@
 """The credentials of a head on another machine, to check that they become invalid."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The eviction of a head: its credentials stop working at once, and it stays out until it joins again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

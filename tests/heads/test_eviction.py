@@ -1,7 +1,5 @@
 """The removal of heads, and of their etcd members."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

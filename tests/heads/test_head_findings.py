@@ -1,7 +1,5 @@
 """Findings about heads: states, heartbeats, versions, clocks, and certificates."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

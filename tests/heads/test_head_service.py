@@ -1,7 +1,5 @@
 """Reading, adding, changing and removing heads."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

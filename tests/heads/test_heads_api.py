@@ -1,7 +1,5 @@
 """Heads over HTTP, on the embedded store: the verbs, the envelope, preconditions, the heads that are down."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime
 from pathlib import Path
@@ -86,10 +84,10 @@ async def test_a_head_is_created_changed_and_deleted(http: aiohttp.ClientSession
     assert (status, answer["code"]) == (404, "not-found")
 
 
-async def test_a_record_as_the_last_release_shows_it_can_be_sent_back(http: aiohttp.ClientSession) -> None:
+async def test_a_record_as_it_is_shown_can_be_sent_back(http: aiohttp.ClientSession) -> None:
     await ask(http, "POST", "/heads", body(PEER))
     shown = (await ask(http, "GET", f"/head/{PEER}"))[1]["data"][PEER]
-    sent = {**shown, "description": "new", "generation": 1, "edition": 0, "joined_with": []}
+    sent = {**shown, "description": "new"}
     status, answer, _ = await ask(http, "PUT", f"/head/{PEER}", sent)
     assert (status, answer["data"][PEER]) == (200, {**shown, "description": "new"})
 

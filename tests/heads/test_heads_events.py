@@ -1,7 +1,5 @@
 """GET /heads/events: the heads, and again when one changes or is heard by others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace

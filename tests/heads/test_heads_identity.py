@@ -1,16 +1,13 @@
 """Who may change a head's keys and addresses on the Unix socket."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import aiohttp
 import pytest
 from aiohttp import web
-from typing_extensions import override
 
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig

@@ -1,7 +1,5 @@
 """A head in maintenance: shown as such, not removed as down, until its time is over."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime
 from pathlib import Path

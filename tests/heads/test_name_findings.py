@@ -1,7 +1,5 @@
 """The name in another head's peer URL must resolve to the address at which its etcd listens."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import nullcontext
 

@@ -1,7 +1,5 @@
 """A request for a search waits while the other head is not down, and every wait ends. The clock skips."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

@@ -1,7 +1,5 @@
 """The state of other heads, which locks depend on."""
 
-from __future__ import annotations
-
 from agent.heads.peer_status import PeerStatus
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
 from tests.heads.head_records import HeadRecords, body

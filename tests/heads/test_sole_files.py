@@ -1,7 +1,5 @@
 """The routes that stop or remove a head name the files that only this head has, and refuse nothing for them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Which heads count as the other side of a split cluster."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

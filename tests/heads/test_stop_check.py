@@ -1,7 +1,5 @@
 """Whether a head may be shut down."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.heads.etcd_member import EtcdMemberStatus

@@ -1,7 +1,5 @@
 """The rules for the members of etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import permutations, product
 

@@ -1,7 +1,5 @@
 """Failure detection on three booted heads. The simulator covers the other faults."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

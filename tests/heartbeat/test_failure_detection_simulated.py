@@ -1,7 +1,5 @@
 """Failure detection in the simulator. `make soak` runs the same simulation for days."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.peers.head_status import HeadState

@@ -1,7 +1,5 @@
 """The failure detector: which states follow from the heartbeats that arrive, and from those that do not."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import copy_context
 from dataclasses import replace

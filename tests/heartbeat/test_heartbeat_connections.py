@@ -1,7 +1,5 @@
 """Heads that beat to each other over real TLS, and what must not stop them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

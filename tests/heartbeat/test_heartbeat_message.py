@@ -1,7 +1,5 @@
 """Encoding and decoding heartbeats."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import BadRequest
@@ -61,7 +59,7 @@ def test_other_fields_of_a_newer_protocol_are_ignored() -> None:
         b'{"head":"h","boot":"b","seq":1,"stopped":{"x":["b",1e12]}}',
         b'{"head":"h","boot":"b","seq":' + b"9" * 4000 + b"}",
         b'{"head":"h","boot":"' + b"b" * 60_000 + b'","seq":1}',
-        # Since Python 3.14, only the size of the stack limits the depth.
+        # Only the size of the stack limits the depth.
         b'{"head":"h","boot":"b","seq":1,"later":' + b"[" * 1_000_000 + b"]" * 1_000_000 + b"}",
     ],
 )

@@ -1,7 +1,5 @@
 """How the sender of heartbeats connects when its SYN is dropped, or the TLS handshake stalls."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

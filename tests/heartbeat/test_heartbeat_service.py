@@ -1,16 +1,13 @@
 """Sending heartbeats to the other members."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, MutableMapping
 from contextlib import asynccontextmanager
 from datetime import timedelta
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops

@@ -1,7 +1,5 @@
 """A head that announced its stop has a limited time to return."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The heads agree in the database on which heads are down."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -22,7 +22,7 @@ def main():
             try:
                 run = Run(site, history)
                 run.play()
-            except (AssertionError, TimeoutError):
+            except AssertionError, TimeoutError:
                 print(site.describe(), flush=True)
                 raise
             print(f"  ok, {len(run.acknowledged)} acknowledged writes", flush=True)

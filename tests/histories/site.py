@@ -20,7 +20,7 @@ def ask(head, method, path, body=None, timeout=5):
     """Send a request. Without an answer, the status is 0."""
     try:
         return head.api(method, path, body, timeout=timeout)
-    except (OSError, ValueError, http.client.HTTPException):
+    except OSError, ValueError, http.client.HTTPException:
         return Answer(0, {}, {})
 
 

@@ -1,7 +1,5 @@
 """An image from its upload to its removal on three heads, with the commands of the README and the manual."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

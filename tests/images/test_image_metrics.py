@@ -1,7 +1,5 @@
 """The metrics of the objects and of this head's copies."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

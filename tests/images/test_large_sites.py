@@ -1,13 +1,11 @@
 """Work on one object reads no list of records, and `status` does not open the store again for each file."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from dataclasses import dataclass, field
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.records.record import Kind, Record
 from tests.support.agents.image_site import image_site

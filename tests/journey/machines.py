@@ -1,7 +1,5 @@
 """Three machines with Debian and without the agent, and the files that an administrator brings."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from concurrent.futures import ThreadPoolExecutor

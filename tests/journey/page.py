@@ -1,7 +1,5 @@
 """A page of the manual, as the commands and the files that it prints."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """An administrator who follows the manual, and looks at the heads after each page."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """An administrator's terminal on a booted head."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

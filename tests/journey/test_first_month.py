@@ -4,8 +4,6 @@ Of alternatives she takes one. The tutorial's image is tiny, and `min_age` is sh
 Run it with `-s` to read her terminal.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

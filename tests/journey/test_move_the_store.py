@@ -1,7 +1,5 @@
 """An administrator moves a store with images and a trash to another disk, and then to another path."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The commands of the manual that copy a store, as printed, make neither it nor a file in it more open."""
 
-from __future__ import annotations
-
 import stat
 import subprocess
 from pathlib import Path

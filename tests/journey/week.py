@@ -1,7 +1,5 @@
 """A week of routine on the heads of the first month. Nothing is broken, so nothing may raise an alarm."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Finds all log calls in the source of the agent: events, levels, and fields."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Secrets are planted, everything is done with them, failures included; then they are looked for everywhere."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The journal catalogs explain all events of the agent."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """A head has its name in every line about it."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.text.advice import Message, head
@@ -22,7 +20,7 @@ SOUTH = "4e" * 16
         ({"subject": NORTH, "head_uid": NORTH, "todo": f"evict {NORTH}"}, {"head_name": "north"}),
         ({"head_uid": NORTH, "peer": SOUTH}, {"head_name": "north", "peer_name": "south"}),
         ({"remaining": [SOUTH, NORTH]}, {"head_names": ["south", "north"]}),
-        ({"reason": Message("{} is off", head(SOUTH)), "path": f"/head/{NORTH}"}, {"head_names": ["south", "north"]}),
+        ({"reason": Message(t"{head(SOUTH)} is off"), "path": f"/head/{NORTH}"}, {"head_names": ["south", "north"]}),
         ({"head_uid": "5d" * 16, "checksum": NORTH + SOUTH, "count": 3}, {}),
     ],
 )  # fmt: skip

@@ -1,7 +1,5 @@
 """Log lines: readable on a terminal, fields in the journal, and never a stalled event loop."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The journal: floods are limited and counted, changes are always logged."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The number of log lines is limited for each event, and for each subject of an event."""
 
-from __future__ import annotations
-
 from agent.log.throttle import EVENT_QUOTA, LogLine, Quota, Throttle
 
 TWO = Quota(2, 60.0)

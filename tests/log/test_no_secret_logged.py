@@ -1,7 +1,5 @@
 """Secrets that are planted in every route, rightly and wrongly, are in no line of the log, at any level."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The keys that a head keeps on disk are in no line of its log, at any level, also if they cannot be read."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

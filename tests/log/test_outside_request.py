@@ -1,7 +1,5 @@
 """Tasks that outlive a request do not log its fields."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import copy_context
 

@@ -1,7 +1,5 @@
 """MESSAGE is a sentence, the fields have all facts, and neither has a secret or a control character."""
 
-from __future__ import annotations
-
 import ast
 import re
 import unicodedata
@@ -26,7 +24,7 @@ TWO = "2" * 32
 THREE = "3" * 32
 SECRET = "Zq81madeUp"
 TOKEN = jwt.encode({"iss": TWO}, jwt.Key.load("k" * 32, "HS256")).rpartition(".")[0] + f".{SECRET}"
-EVICT = Message("if it will not return: {}", ctl("heads", "evict", THREE))
+EVICT = Message(t"if it will not return: {ctl('heads', 'evict', THREE)}")
 OPERATOR = {"peer": TWO, "on_behalf_of": f"uid 0 on head {TWO}"}
 SENTENCES = [(text, template, {}) for text, event in EVENTS.items() for template in event.templates or ["{reason}"]] + [
     ("Change applied", wording.template, {**outcome, "wording": wording})
@@ -88,7 +86,7 @@ def test_a_typo_in_a_template_is_noticed(template):
             f'Files moved to the trash: "a, by root", {TWO} (repair)',
         ),
         (
-            {"subject": "store", "detail": "it is full", "finding": "f4e9fb", "todo": Message("`{}`", ctl("files"))},
+            {"subject": "store", "detail": "it is full", "finding": "f4e9fb", "todo": Message(t"`{ctl('files')}`")},
             "Finding raised: store: it is full [f4e9fb]. Run: cw-headctl files",
         ),
         ({"head_uid": THREE, "by": TWO}, f"Head was evicted: head3 ({THREE}), by head2"),
@@ -192,7 +190,7 @@ def test_no_line_has_a_control_character(sentence, wrap, text):
 def test_foreign_text_cannot_pose_as_advice(advice, sentence, wrap, odd):
     text = odd + advice + odd
     event, facts = fill(sentence, wrap(text))
-    line = message(event, facts | {"todo": Message("look at {} and {}", odd, text)})
+    line = message(event, facts | {"todo": Message(t"look at {odd} and {text}")})
     assert "evil" not in re.sub(r'"(?:\\.|[^"\\])*"', "", line)
 
 

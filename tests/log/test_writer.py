@@ -1,7 +1,5 @@
 """The queue of the journal's writer."""
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import closing, suppress

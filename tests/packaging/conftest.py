@@ -1,7 +1,5 @@
 """Heads without the agent, and packages of the agent: previous, present and next version."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The playbooks of docs/how-to/ansible.md, run by ansible-core against three booted heads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The installed files, and the first start by a new administrator."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

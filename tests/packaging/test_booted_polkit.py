@@ -1,7 +1,5 @@
 """The agent's user may control its services, and can do nothing that leads to root."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The daemon's sandbox, as the kernel sees it and as the agent's user finds it from inside."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

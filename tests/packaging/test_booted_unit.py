@@ -1,7 +1,5 @@
 """The units as they are installed: what systemd makes of them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 The test also makes build/cockpit.png. The README's picture is such a one, cut below the services, with 128 colours.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -222,7 +220,7 @@ def test_another_head_is_shown_and_a_head_that_stops_is_seen_at_once(page: Page,
 
 def test_a_description_never_gets_into_a_command(page):
     uid, name = "a" * 32, "h2; echo `x` #"
-    text = Message("{} is down: `{}`", advice.head(uid), ctl("heads", "evict", uid))
+    text = Message(t"{advice.head(uid)} is down: `{ctl('heads', 'evict', uid)}`")
     script = """async ([text, steps, name]) => (await import('./elements.js')).message(text, steps, () => name)
         .map(node => [node.nodeName, node.textContent]).filter(([, shown]) => shown)"""
     shown = page.evaluate(script, [str(text), json.loads(msgspec.json.encode(text.steps)), name])

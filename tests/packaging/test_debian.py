@@ -1,7 +1,5 @@
 """The package on minimal installations of Debian 12 and 13, whichever of them runs the tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The package on a head whose operators, and the group of whose store, are in a real LDAP directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Installing the package."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Heads of the last release and of this version join each other, and work together."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor

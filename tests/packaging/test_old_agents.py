@@ -1,7 +1,5 @@
 """Our cw-headctl, while the agent of the last release still runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.booted import packages

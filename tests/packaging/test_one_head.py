@@ -1,7 +1,5 @@
 """A day of an operator: the package on one head, with mistakes and their advice. tests/journey has the cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The installed files."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Removing and purging the package."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

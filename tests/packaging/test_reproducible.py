@@ -1,7 +1,5 @@
 """The contents and the metadata of the packages."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The ports that the packages reserve are those that the agent and its etcd listen on."""
 
-from __future__ import annotations
-
 from agent.config import Config
 from tests.support.heads.network import reserved_ports
 

@@ -1,7 +1,5 @@
 """Upgrading a cluster of the last release, one head after the other."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

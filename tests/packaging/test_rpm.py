@@ -1,7 +1,5 @@
 """The package for RHEL 9, built and run with the versions of RHEL 9."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

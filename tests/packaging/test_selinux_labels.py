@@ -4,8 +4,6 @@ A service gets the unconfined domain of services only through a program of the t
 follows from its path. The rules are those of fedora-selinux/selinux-policy, in the files named below.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

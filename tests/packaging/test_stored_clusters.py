@@ -1,7 +1,5 @@
 """Clusters with each format of stored data, upgraded with the real packages while all agents are stopped."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 

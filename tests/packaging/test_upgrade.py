@@ -1,7 +1,5 @@
 """Upgrading the package, and going back."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

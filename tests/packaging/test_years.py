@@ -1,7 +1,5 @@
 """Changes on a head with an installed agent: other packages, new keys, moved and lost files."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

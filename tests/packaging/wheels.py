@@ -1,7 +1,5 @@
 """This checkout in the forms that pip installs: a directory, a git URL, an sdist and a wheel."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Inputs that get past a parser's first check: valid samples with a few changes, and fragments of its syntax."""
 
-from __future__ import annotations
-
 import copy
 import json
 import re

@@ -1,7 +1,5 @@
 """For any input, each parser returns or raises its declared error. `tests/files` has the parsers of stored files."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import mmap
@@ -86,7 +84,7 @@ JWT = f"eyJhbGciOiJIUzI1NiJ9.eyJleHAiOjF9.{'s' * 43}"
 CA = authority()
 SSH_KEYS = [pair(kind).public for kind in ("ed25519", "p256")]
 FILE = {"filename": "a/b.iso", "size": 7, "chksum": f"sha256:{SHA256}", "mtime": "2024-08-02"}
-ADVICE = Message("see {}, then run `{}`", Path("/a"), ctl("status", root=True).then(ctl("doctor")))
+ADVICE = Message(t"see {Path('/a')}, then run `{ctl('status', root=True).then(ctl('doctor'))}`")
 INI_LINES = (
     *("[files]", 'root = "/srv/a b"  # c', "keep = a*, b.iso ; c", "  d.iso \\", "min_age = 1h 30min", "reserve = 2%"),
     *("[services]\npatterns = [a*, 'b[0-9]']", "[check a]\ntcp = a:1", "[heartbeat]\ninterval: 1", "# root = /a"),

@@ -1,7 +1,5 @@
 """Name lookups in threads of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

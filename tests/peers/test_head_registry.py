@@ -1,10 +1,9 @@
 """The head registry, and this head's own record."""
 
-from __future__ import annotations
+from typing import override
 
 import msgspec
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.ctl.client.head_lookup import select_head

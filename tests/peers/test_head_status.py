@@ -1,7 +1,5 @@
 """The conditions under which a head may act on the states of others."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.peers.head_status import QuorumState, quorum_state

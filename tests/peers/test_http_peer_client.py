@@ -1,7 +1,5 @@
 """Whom `HttpPeerClient` talks to: only to the head that the record describes, proved before anything is sent."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Every head logs who joined, left or was evicted, and by which head."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

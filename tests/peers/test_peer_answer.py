@@ -1,7 +1,5 @@
 """The error responses of other heads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The first words with an agent that is not trusted yet."""
 
-from __future__ import annotations
-
 import socket
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -20,7 +20,7 @@ from tests.support.web.http import raw
 
 
 def error(padding=""):
-    reason = Message("it is full. Run: {}{}", ctl("files", "empty-trash"), padding)
+    reason = Message(t"it is full. Run: {ctl('files', 'empty-trash')}{padding}")
     return encode_json({"success": False, "reason": str(reason), "code": "no-space", "steps": reason.steps})
 
 

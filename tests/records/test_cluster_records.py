@@ -1,7 +1,5 @@
 """A head that continues alone keeps some of the cluster's records."""
 
-from __future__ import annotations
-
 from agent.records.cluster_records import CLUSTER_RECORD_UID, select_standalone_records
 from agent.records.record import Kind, Record
 

@@ -1,17 +1,14 @@
 """One head at a time removes files or cleans the database, and a head that has lost the lock stops."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from contextlib import AbstractAsyncContextManager, suppress
-from typing import Any, TypeVar
+from typing import Any, override
 
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from typing_extensions import override
 
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.records.maintenance_lock import (
@@ -30,8 +27,6 @@ from tests.support.examples import scale_examples
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_store import MemoryStore
-
-T = TypeVar("T")
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32
 
@@ -398,7 +393,7 @@ class Workers(RuleBasedStateMachine):
         await lock.renew(Put(Kind.IMAGE, f"{batch:032d}", {}, expect=ABSENT))
         return True
 
-    def _try(self, work: Coroutine[Any, Any, T]) -> T | None:
+    def _try[T](self, work: Coroutine[Any, Any, T]) -> T | None:
         try:
             return self.runner.run(work)
         except Conflict:

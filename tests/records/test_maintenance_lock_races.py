@@ -1,7 +1,5 @@
 """The database fails, or another head takes over, between two steps of the maintenance lock."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Conflict, Unavailable

@@ -1,7 +1,5 @@
 """The fake store keeps the contract of the real ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.contracts.store import StoreContract, StoreEngineContract

@@ -1,13 +1,10 @@
 """Records are validated, created, changed and deleted."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, override
 
 import pytest
 from msgspec import UNSET, Meta, Struct, UnsetType
-from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.images.references.use_marks import build_change_traces

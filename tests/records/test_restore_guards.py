@@ -1,7 +1,5 @@
 """What a restore checks and keeps, with both engines."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

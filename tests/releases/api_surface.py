@@ -1,7 +1,5 @@
 """The surface of the API: routes with their access, parameters and fields, from the OpenAPI document."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from operator import getitem

@@ -4,8 +4,6 @@ A test is selected if its code, with its fixtures and helpers, starts a process 
 Python. The other tests would only test the release's own modules. The plugin cannot import today's test helpers.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import inspect

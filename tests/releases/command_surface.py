@@ -1,7 +1,5 @@
 """Prints the commands, options and exit statuses of both programs, as found on PYTHONPATH."""
 
-from __future__ import annotations
-
 import argparse
 import inspect
 import re

@@ -1,7 +1,5 @@
 """The error codes of a source tree. Each value of a `code` is traced back to the literals that it can have."""
 
-from __future__ import annotations
-
 import ast
 from collections import defaultdict
 from collections.abc import Iterator

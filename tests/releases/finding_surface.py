@@ -1,7 +1,5 @@
 """What the IDs of findings are made of: the check, the subject and the cause, as far as the source spells them."""
 
-from __future__ import annotations
-
 import ast
 from collections import ChainMap
 from collections.abc import Iterator, Mapping

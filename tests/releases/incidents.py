@@ -1,7 +1,5 @@
 """Faults that the recorder provokes, because a release stores some state only after them."""
 
-from __future__ import annotations
-
 import json
 import signal
 from typing import Any

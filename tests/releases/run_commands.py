@@ -1,7 +1,5 @@
 """Runs commands of the cw-headctl on PYTHONPATH in one process. Its input and its output are JSON lists."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

@@ -7,8 +7,6 @@ again with later code.
 Since 0.10.0, `COMMIT/state/lost-heads.json` is that file after the clean stop of a second head.
 """
 
-from __future__ import annotations
-
 import configparser
 import functools
 import io

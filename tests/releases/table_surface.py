@@ -4,8 +4,6 @@ A table without rows is not printed, so the agent first gets something to show i
 would need systemd or a second head.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

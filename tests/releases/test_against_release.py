@@ -1,7 +1,5 @@
 """tests/against-release, in a repository with a tiny agent."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What each release stored opens, whole, on a booted head."""
 
-from __future__ import annotations
-
 import ast
 import base64
 import json

@@ -1,7 +1,5 @@
 """Stored state that ends with time or with a reboot. It is read at the time and in the boot of its recording."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from datetime import UTC, datetime

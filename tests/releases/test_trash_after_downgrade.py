@@ -1,7 +1,5 @@
 """After a downgrade, the previous release uses the trash that this one has written."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.agents.daemon import WITHOUT_SERVICES, configure, ready, started_from_tree

@@ -1,7 +1,5 @@
 """Following the services of a booted head, across a restart of its agent and of the bus."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterator

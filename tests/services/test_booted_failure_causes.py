@@ -1,7 +1,5 @@
 """The journal, the result of an action and `services status` have the cause of a failure, on a real systemd."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Debian's own daemons. An action leaves the machine as systemctl would, and the list then says what is true."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

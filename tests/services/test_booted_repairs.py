@@ -1,7 +1,5 @@
 """What an operator needs to repair a service, where it depends on the behaviour of a real systemd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

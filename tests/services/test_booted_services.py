@@ -1,7 +1,5 @@
 """Services on a booted systemd."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """State that survives a restart of the agent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Findings about services and their health checks."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config import ServicesConfig

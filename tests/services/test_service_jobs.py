@@ -1,7 +1,5 @@
 """Restarts and requests while systemd is slow, beside each other, and with a bug."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """GET and POST /head/services over HTTP, with the real adapter and a fake systemd on a real bus."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Run the simulator: `python -m tests.simulator --heads 15 --days 10 --seed 1 --loss 0.1`."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import os

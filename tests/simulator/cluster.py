@@ -1,7 +1,5 @@
 """A simulated cluster. It measures how soon failures are detected, and finds wrong verdicts."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

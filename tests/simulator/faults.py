@@ -1,7 +1,5 @@
 """The faults: each befalls the cluster, is measured, and is over when its function returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """A simulated TCP connection that carries the heartbeats of one head to another."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.heartbeat.message import HeartbeatMessage

@@ -1,7 +1,5 @@
 """A simulated head, with the real failure detector."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agent.base.jobs.loops import seconds_until_next

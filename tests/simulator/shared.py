@@ -1,11 +1,7 @@
 """A simulated etcd: one database, and a cache on each head that follows with a delay."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.base.errors import Unavailable
 from agent.records.record import Kind
@@ -13,13 +9,11 @@ from agent.records.record_store import Change
 from tests.simulator.world import World
 from tests.support.fakes.memory_store import MemoryStore
 
-T = TypeVar("T")
-
 _SLOWEST = 0.05
 """Seconds until a commit is in every cache."""
 
 
-def finished(work: Coroutine[Any, Any, T]) -> T:
+def finished[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits, and return its result."""
     try:
         work.send(None)

@@ -1,7 +1,5 @@
 """Long simulations with one fault after the other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Simulated time: an event queue, a random generator, and a clock for each head."""
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import sys

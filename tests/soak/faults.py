@@ -1,7 +1,5 @@
 """Faults of live heads. A seed selects them, and each one is undone after a while."""
 
-from __future__ import annotations
-
 import random
 import signal
 import time

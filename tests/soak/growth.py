@@ -3,8 +3,6 @@
 The agent is that of the deb, under its unit. Exits with 1 if mappings, descriptors or threads grow.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -10,8 +10,6 @@ unused files are removed on all of them. After each fault everything is mended, 
 Says what it does; ends with status 1, the seed and the journals at the first thing that is not so.
 """
 
-from __future__ import annotations
-
 import argparse
 import collections
 import http.client
@@ -144,7 +142,7 @@ def _removing(heads: list[Head]) -> Iterator[None]:
                 try:
                     head.write(f"{head.store}/junk-{number % FILES}.img", "junk", 0o644)
                     head.api("DELETE", "/head/files/unused?force=1", timeout=5)
-                except (OSError, ValueError, http.client.HTTPException):
+                except OSError, ValueError, http.client.HTTPException:
                     continue  # the head is away; that is what this is about
 
     thread = threading.Thread(target=work)

@@ -1,7 +1,5 @@
 """A limit for the memory that a piece of code allocates."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Iterator
 from contextlib import contextmanager

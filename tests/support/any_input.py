@@ -1,7 +1,5 @@
 """Property tests of parsers: for any input, a parser returns or raises its declared error."""
 
-from __future__ import annotations
-
 import functools
 import os
 import time

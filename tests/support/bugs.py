@@ -3,8 +3,6 @@
 A test that provokes such a bug has the mark `expects_bug`.
 """
 
-from __future__ import annotations
-
 import mmap
 import subprocess
 import traceback
@@ -37,7 +35,7 @@ def note_journal(directory: Path) -> None:
         try:
             with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
                 is_found = content.find(match.encode()) >= 0
-        except (OSError, ValueError):  # journald is rotating it.
+        except OSError, ValueError:  # journald is rotating it.
             continue
         if is_found:
             argv = ["journalctl", "--quiet", "--output=cat", f"--file={path}", match]

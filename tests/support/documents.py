@@ -1,7 +1,5 @@
 """Finds links, anchors and commands in documents and messages."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The number of examples that a generated test tries: a fifth in `make test`, and all in any other run."""
 
-from __future__ import annotations
-
 from hypothesis import settings
 
 

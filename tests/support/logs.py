@@ -1,7 +1,5 @@
 """The log lines that something writes, as dictionaries."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, MutableMapping
 from typing import Any

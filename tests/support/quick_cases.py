@@ -1,7 +1,5 @@
 """The mark `quick_cases(n)`: `make test` runs the first n cases of a test, and `make test-release` the others."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

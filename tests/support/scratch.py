@@ -4,8 +4,6 @@ The agent does not trust leases on overlayfs. In a container that may not mount,
 /dev/shm, which has 64 MiB and noexec. So that is the default there, and the marks `room` and `scripts` opt out.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

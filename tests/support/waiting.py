@@ -1,7 +1,5 @@
 """Waits for a condition."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """SystemdUnitManager with a booted systemd: the same contract as with the fake."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 

@@ -1,7 +1,5 @@
 """Names, errors and job results of systemd's D-Bus interface."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Errors of calls to systemd."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

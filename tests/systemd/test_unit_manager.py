@@ -1,7 +1,5 @@
 """SystemdUnitManager with a fake systemd on a real bus."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

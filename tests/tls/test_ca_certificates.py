@@ -1,7 +1,5 @@
 """Which certificates in the heads' records TLS may trust, and how a CA is added or removed."""
 
-from __future__ import annotations
-
 from inspect import signature
 
 import pytest

@@ -1,7 +1,5 @@
 """Which servers a joining head trusts by the CA whose hash it was given. The handshakes are in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The cryptography library parses names and extensions only when they are used. Damage there is found early."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The files of this head's CA and certificate."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The address and the URL at which others reach this agent."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.heads.certificate_findings import check_address

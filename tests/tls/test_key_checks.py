@@ -1,7 +1,5 @@
 """Validation of keys and CA certificates."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

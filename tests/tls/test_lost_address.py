@@ -1,7 +1,5 @@
 """A head tells when it has lost the address at which the others reach it, and when it has moved."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Known heads by address: the weak mode, and how little it may give away."""
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import UTC, datetime
 

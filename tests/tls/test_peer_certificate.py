@@ -1,7 +1,5 @@
 """The identification of a head by its certificate."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

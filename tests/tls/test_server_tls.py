@@ -1,7 +1,5 @@
 """Known heads over real TLS: the handshake, the authorization, and changes while a connection is open."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """The site's certificate for clients."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

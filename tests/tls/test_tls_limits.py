@@ -1,7 +1,5 @@
 """What the agent adds to asyncio's TLS: a small buffer, and limits and checks within the handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Clients of a head's TLS port that check its certificate, and may show one."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Tokens made with SSH host keys."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The verification of tokens."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Callable

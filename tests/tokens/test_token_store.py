@@ -1,7 +1,5 @@
 """The list of tokens."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 

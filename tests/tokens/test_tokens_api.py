@@ -1,7 +1,5 @@
 """Tokens made on the Unix socket and used over TLS, and what a joining head may read."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

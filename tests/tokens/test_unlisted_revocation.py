@@ -1,7 +1,5 @@
 """A whole token can be revoked although the database has no record of it, as after a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The virtual machine of `make test-vm`. It has no network device, and takes commands on a serial line."""
 
-from __future__ import annotations
-
 import base64
 import socket
 import subprocess

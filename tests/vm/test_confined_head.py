@@ -1,7 +1,5 @@
 """One head with its own kernel, SELinux enforcing and firewalld. Each test continues where the last one ended."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Invalid input for an HTTP interface, and checks for the responses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The whole agent while strangers hold as many connections as they can: it stays small, and answers who is known."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """The whole agent, as it is composed, under bad input: never a 500, never a hang, never a word too much."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Bytes that two programs could take for different requests: this one answers once, and reads nothing after it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

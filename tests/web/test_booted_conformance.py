@@ -1,7 +1,5 @@
 """The specification, tested from another machine: with a certificate, an address, a token, and anonymously."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Every endpoint from another machine, with curl: who is let in, and that nothing answers 500."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Every request is answered in the envelope, whatever is in it."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """The route table's look-up."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.api.endpoint import Endpoint

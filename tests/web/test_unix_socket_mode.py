@@ -1,7 +1,5 @@
 """The mode of the Unix socket that the agent makes itself."""
 
-from __future__ import annotations
-
 import stat
 import threading
 from concurrent.futures import ThreadPoolExecutor

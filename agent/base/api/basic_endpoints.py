@@ -4,8 +4,6 @@ It must work while the agent's libraries are broken, and the types of the answer
 have no types. The `wire.py` of each feature adds them.
 """
 
-from __future__ import annotations
-
 from agent.base.api.endpoint import Endpoint
 
 SHOW_REPORT = Endpoint("GET", "/head/doctor")

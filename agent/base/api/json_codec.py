@@ -1,7 +1,5 @@
 """The two gaps in msgspec's JSON: errors that are not its own, and text that is not Unicode."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The progress of long work, as the API streams it."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -1,7 +1,5 @@
 """What the modules `wire.py` of the features have in common."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Self, TypedDict
 

@@ -1,7 +1,5 @@
 """The action of an option whose value is a list such as `a,b`."""
 
-from __future__ import annotations
-
 import argparse
 from typing import Any
 

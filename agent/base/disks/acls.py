@@ -1,7 +1,5 @@
 """Reads and writes POSIX access ACLs (acl(5)), by path or descriptor. All functions block."""
 
-from __future__ import annotations
-
 import os
 import stat
 import struct

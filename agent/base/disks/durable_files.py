@@ -1,7 +1,5 @@
 """Writes small files durably. After a crash, a file has either the old or the new content."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,10 +1,8 @@
 """Tests for a file that do not take an error for its absence. They block, and raise OSError.
 
-Use them where the absence of a file lets the caller remove, replace or create something. The tests of `os.path` return
-False for any error, and since Python 3.14 those of `pathlib` do too.
+Use them where the absence of a file lets the caller remove, replace or create something. The tests of `os.path` and
+`pathlib` return False for any error.
 """
-
-from __future__ import annotations
 
 import stat
 from pathlib import Path
@@ -38,5 +36,5 @@ def is_symlink(path: Path) -> bool:
 def _read_mode(path: Path, *, follow_symlinks: bool) -> int | None:
     try:
         return path.stat(follow_symlinks=follow_symlinks).st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None

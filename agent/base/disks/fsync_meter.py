@@ -1,7 +1,5 @@
 """Keeps the duration of a probe's fsync. etcd syncs each write, so a slow fsync can explain its timeouts."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -28,7 +26,8 @@ class SlowDisk(NamedTuple):
 
     def describe(self) -> Message:
         """Return the words that complete "the disk is"."""
-        return Message("slow: an fsync in {} took {} s", self.directory, f"{self.seconds:.1f}")
+        seconds = f"{self.seconds:.1f}"
+        return Message(t"slow: an fsync in {self.directory} took {seconds} s")
 
 
 class FsyncMeter:

@@ -1,10 +1,7 @@
 """Listings of a directory that do not take an error for emptiness. They block, and raise OSError.
 
-Use them instead of `glob` and `os.walk`, which skip a directory that they cannot read. Since Python 3.13, `Path.glob`
-does so after any error.
+Use them instead of `glob` and `os.walk`, which skip a directory that they cannot read.
 """
-
-from __future__ import annotations
 
 import fnmatch
 import os
@@ -20,7 +17,7 @@ def list_entries(directory: Path, pattern: str = "*") -> list[Path]:
     """
     try:
         names = os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     return [directory / name for name in sorted(fnmatch.filter(names, pattern)) if name != "lost+found"]
 

@@ -1,7 +1,5 @@
 """Lets root read files of the state directory, where the agent could put a link, a pipe or a huge file."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -15,6 +13,6 @@ def read_json_object(path: Path) -> dict[str, Any] | None:
     try:
         with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
             content = json.loads(os.read(file.fileno(), _MAX_JSON_BYTES))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
     return content if isinstance(content, dict) else None

@@ -1,7 +1,5 @@
 """Measures how full a disk is."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

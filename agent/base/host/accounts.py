@@ -1,7 +1,5 @@
 """The names of users and groups. They may come from a directory service, which can fail or hang."""
 
-from __future__ import annotations
-
 import asyncio
 import grp
 import pwd

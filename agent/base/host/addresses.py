@@ -3,8 +3,6 @@
 The unit's sandbox has no AF_NETLINK, so getifaddrs(3) fails. There are no DNS queries, because they can block.
 """
 
-from __future__ import annotations
-
 import array
 import errno
 import fcntl

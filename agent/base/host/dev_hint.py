@@ -1,7 +1,5 @@
 """Points a newcomer to --dev on a machine that is not a head. It uses no library, so that `doctor` can import it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
@@ -20,7 +18,7 @@ def suggest_dev(config: Path, systemd_runtime: Path = Path("/run/systemd/system"
             return None
     except OSError:  # The configuration may exist.
         return None
-    return Message("a head needs systemd and a configuration. To try the agent without them, run: {}", _dev_command())
+    return Message(t"a head needs systemd and a configuration. To try the agent without them, run: {_dev_command()}")
 
 
 def _dev_command() -> Command:

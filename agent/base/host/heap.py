@@ -1,7 +1,5 @@
 """Returns free memory to the kernel."""
 
-from __future__ import annotations
-
 import ctypes
 
 

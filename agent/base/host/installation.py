@@ -1,7 +1,5 @@
 """How this copy of the agent was installed, and where its own files are."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[2]

@@ -1,7 +1,5 @@
 """Reads the mode of SELinux and the labels of files. It uses no library, so that `cw-headctl doctor` can import it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

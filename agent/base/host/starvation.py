@@ -4,8 +4,6 @@ The figures are those of the event loop's own thread. The load of the machine sa
 priority or a quota, and a thread that sleeps, is stopped, or waits for a hung disk does not wait for a processor.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import time

@@ -1,7 +1,5 @@
 """The address of a Unix socket whose path may be too long for one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The oldest supported versions of other software. docs/reference/supported-systems.md has the same table."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

@@ -1,7 +1,5 @@
 """The things that the agent depends on, as its health checks report them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Mutual exclusion that refuses the second operation. Where that one should wait instead, use `asyncio.Lock`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.base.errors import Conflict

@@ -1,7 +1,5 @@
 """Loops and background tasks: periodic work, its state for the watchdog and GET /healthz, and tasks that never end."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -10,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, NamedTuple, NoReturn, ParamSpec
+from typing import Any, NamedTuple, NoReturn
 
 import structlog
 from msgspec import Struct
@@ -25,7 +23,6 @@ from agent.base.text.advice import Message, Worded
 
 log = structlog.get_logger()
 
-P = ParamSpec("P")
 
 FIRST_RETRY_DELAY = 5.0
 """Seconds after the first failure. The delay doubles with each failure, up to the interval of the loop."""
@@ -260,7 +257,9 @@ async def _wait(pause: Pause, wake: asyncio.Event) -> None:
             await wake.wait()
 
 
-async def run_forever(work: Callable[P, Coroutine[Any, Any, object]], *args: P.args, **kwargs: P.kwargs) -> NoReturn:
+async def run_forever[**P](
+    work: Callable[P, Coroutine[Any, Any, object]], *args: P.args, **kwargs: P.kwargs
+) -> NoReturn:
     """Run `work` until this task is cancelled. Raises RuntimeError if it ends by itself.
 
     A TaskGroup ignores a task that returns, or that raises CancelledError without having been cancelled.

@@ -4,13 +4,11 @@ A job is work without which the head is still alive, such as a scan, a health ch
 through a `JobMonitor`. An unexpected exception anywhere else ends the process, and systemd starts it again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import traceback
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -20,7 +18,6 @@ from agent.base.text.advice import Worded
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 FAILURE_MEMORY = 3600.0
 """Seconds for which a failure is reported if its job does not run again. Periodic work is retried sooner."""
@@ -60,7 +57,7 @@ class JobMonitor:
             self._clear(failure.job, failure.subject)
         return sorted(self._failures.values())
 
-    async def run(self, job: str, work: Callable[[], Awaitable[T]], subject: str = "") -> T:
+    async def run[T](self, job: str, work: Callable[[], Awaitable[T]], subject: str = "") -> T:
         """Return the result of `work`. Raises its AgentError, or JobFailed in place of any other exception."""
 
         async def call() -> T:
@@ -70,7 +67,7 @@ class JobMonitor:
         assert caller is not None
         cancellations = caller.cancelling()
         try:
-            # In a task of its own: in Python 3.11, a TaskGroup that fails leaves its task marked as cancelled.
+            # In a task of its own: so a cancellation of the job is not taken for one of the caller.
             result = await asyncio.create_task(call())
         except AgentError:
             raise  # It does not clear a failure, because the job may not have got as far as the bug.

@@ -1,7 +1,5 @@
 """Timers for a removal, a replacement or a restart. Time in which the agent did not look is no evidence for those."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

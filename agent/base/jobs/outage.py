@@ -1,7 +1,5 @@
 """Decides which failures of a repeated attempt to log."""
 
-from __future__ import annotations
-
 from math import inf
 from time import monotonic
 

@@ -1,7 +1,5 @@
 """Ends long work when the agent stops, so that a stop or a restart does not wait for it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Formats times, durations and sizes for people and for the API."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime

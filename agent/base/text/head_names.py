@@ -1,7 +1,5 @@
 """The names of heads, for screens and for the journal. Pure functions over the fields of the heads' records."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

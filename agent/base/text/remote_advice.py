@@ -1,7 +1,5 @@
 """Advice from another head. That head means its own services and files, but the reader is on this one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from functools import partial
@@ -65,6 +63,6 @@ def _name_place(before: Sequence[Part], uid: str) -> list[object]:
     sentence = trim(before, start=False)
     punctuation = str(Message.of(*before)).removeprefix(str(Message.of(*sentence)))
     if sentence and "." not in punctuation:
-        return [*sentence, Message(" (on {})", head(uid)), Part("words", punctuation)]
+        return [*sentence, Message(t" (on {head(uid)})"), Part("words", punctuation)]
     gap = punctuation.removesuffix("`")  # The command begins a sentence.
-    return [*sentence, Part("words", gap), Message("on {}: ", head(uid)), Part("words", punctuation.removeprefix(gap))]
+    return [*sentence, Part("words", gap), Message(t"on {head(uid)}: "), Part("words", punctuation.removeprefix(gap))]

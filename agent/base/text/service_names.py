@@ -1,7 +1,5 @@
 """How the agent and cw-headctl read the name of a service. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 
@@ -61,7 +59,7 @@ def describe_unknown(name: str, names: Iterable[str]) -> Text:
     problem = f"{'no service matches' if is_pattern(name) else 'there is no service'} {shell_quote(name)}"
     if nearest := _nearest_name(short_name(name).lower(), [short_name(known) for known in names]):
         return f"{problem}. Did you mean {shell_quote(nearest)}?"
-    return Message("{}. To list the services: {}", problem, ctl("services"))
+    return Message(t"{problem}. To list the services: {ctl('services')}")
 
 
 def _nearest_name(name: str, names: list[str]) -> str | None:

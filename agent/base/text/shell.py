@@ -1,7 +1,5 @@
 """Quotes names for the commands that messages offer."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

@@ -1,7 +1,5 @@
 """Reads the token in a file: alone on a line, after `Bearer` or `TOKEN=`, or in the JSON response to a login."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -9,8 +9,6 @@
 `reconcile` continues after a crash at any step.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
@@ -170,7 +168,7 @@ class CaRotation:
             try:
                 await self._check_members()
                 return await stack.enter_async_context(self._interruptions.turn(_WORK))
-            except (Conflict, Unavailable):
+            except Conflict, Unavailable:
                 if self._database.clock.monotonic() >= ends:
                     raise
             await asyncio.sleep(RETRY_DELAY)
@@ -192,7 +190,7 @@ class CaRotation:
     async def _check_cluster(self) -> None:
         """Raise unless the cluster can do without this head for a moment, and all heads can follow."""
         if problem := self._registry.problem or self._database.records.problem:
-            raise Unavailable(Message("cannot rotate the CA: {}", problem))
+            raise Unavailable(Message(t"cannot rotate the CA: {problem}"))
         if await self._disks.state.attempt("read the membership", self._database.memberships.pending) is not None:
             raise Conflict("cannot rotate the CA: this head is joining or leaving a cluster", code="busy")
         others = self._other_heads()
@@ -200,9 +198,8 @@ class CaRotation:
         if others and self._database.etcd_client is None:
             raise Conflict(
                 Message(
-                    "cannot rotate the CA: the other heads do not share this head's database, so they would not learn "
-                    "of it. To see the steps, run: {}",
-                    ctl("doctor"),
+                    t"cannot rotate the CA: the other heads do not share this head's database, so they would not "
+                    t"learn of it. To see the steps, run: {ctl('doctor')}"
                 ),
                 code="not-a-cluster",
             )
@@ -226,10 +223,8 @@ class CaRotation:
             names = ", ".join(sorted(others[uid].description or uid if uid in others else uid for uid in failing))
             raise Unavailable(
                 Message(
-                    "cannot rotate the CA: {} is down, not upgraded, or its etcd member is not ready. Try again "
-                    "when all heads are healthy: {}",
-                    names,
-                    ctl("status"),
+                    t"cannot rotate the CA: {names} is down, not upgraded, or its etcd member is not ready. Try "
+                    t"again when all heads are healthy: {ctl('status')}"
                 ),
                 code="unreachable",
             )

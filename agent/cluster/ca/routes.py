@@ -1,7 +1,5 @@
 """This head's CA."""
 
-from __future__ import annotations
-
 from agent.base.api.progress import Progress
 from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState, RotationResult

@@ -3,8 +3,6 @@
 The file is a B+ tree of bbolt (page.go and bucket.go there). No call of etcd's API works without the whole log.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct

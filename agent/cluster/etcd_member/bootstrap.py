@@ -1,7 +1,5 @@
 """Starts a cluster's etcd with the records of this head."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 

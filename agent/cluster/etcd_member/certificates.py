@@ -4,8 +4,6 @@ There is no common CA. A member trusts only its own head's CA. The heads sign ea
 certificate followed by these signatures. An eviction revokes the signature of that head's CA.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Mapping

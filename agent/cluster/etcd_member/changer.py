@@ -3,8 +3,6 @@
 `agent.heads.voters` decides which heads have a member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

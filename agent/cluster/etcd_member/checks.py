@@ -1,7 +1,5 @@
 """Checks whether the installed etcd may run this head's member, and whether only a new member helps."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -134,7 +132,7 @@ class MemberChecks:
     async def _read(self, member: LocalMember, name: str) -> str:
         try:
             return await self._disks.state.run((member.data_directory / name).read_text, "utf-8")
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             return ""
 
 

@@ -1,7 +1,5 @@
 """Runs etcd as a child process of the agent, where there is no unit for it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

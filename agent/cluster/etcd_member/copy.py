@@ -1,7 +1,5 @@
 """Runs a temporary etcd on a copy of a member's data. Without a quorum, the member itself answers no request."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -13,10 +11,10 @@ from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
+from typing import override
 
 import aiohttp
 import structlog
-from typing_extensions import override
 
 from agent.base.clock import Clock
 from agent.base.disks.disks import Disks

@@ -3,8 +3,6 @@
 This works without the database, because a quorum may need the signatures.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from functools import partial

@@ -4,8 +4,6 @@ This happens if a majority is restored from snapshots while another member is of
 changes with the same term and index, and Raft cannot see the difference.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Asks the other heads whether they have evicted this one. An evicted head may be unable to read that in etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from agent.base.clock import Clock

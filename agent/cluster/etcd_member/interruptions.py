@@ -3,8 +3,6 @@
 Recovery, an eviction and a shutdown do not come here, because they must not wait.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from functools import partial
@@ -105,4 +103,4 @@ class Interruptions:
         if reason := reason_not_to_interrupt(
             self._uid, self._registry.members.heads, members, self._links.list_broken()
         ):
-            raise Conflict(Message("cannot {}: {}", work, reason), code="quorum")
+            raise Conflict(Message(t"cannot {work}: {reason}"), code="quorum")

@@ -1,7 +1,5 @@
 """Metrics of the etcd members."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Decides what to do with this head's etcd member. Pure."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from agent.records.etcd.messages import ListedMember

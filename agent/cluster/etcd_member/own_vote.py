@@ -1,7 +1,5 @@
 """Whether this head waits for a vote in etcd, and what it does with its vote at a shutdown. Pure functions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """The timers of the supervisor's loop: when the next pass or attempt is due, and how long the member is silent."""
 
-from __future__ import annotations
-
 from agent.base.clock import Clock
 from agent.base.jobs.loops import Pause
 from agent.base.jobs.observed_time import ObservedDuration

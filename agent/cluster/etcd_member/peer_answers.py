@@ -1,7 +1,5 @@
 """Answers the heads that ask for signatures in GET /head/peerurl. `CrossSignatures` is the side that asks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.cluster.etcd_member.certificates import PeerTlsFiles

@@ -4,8 +4,6 @@ The etcd member accepts connections only from this agent. The agent checks the o
 so a removed head is refused at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any
 
@@ -45,7 +43,7 @@ async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None
             # Sent even if the request removed the other head from the cluster. Otherwise that head would repeat it.
             return Result(body=answer, status=status)
 
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             async for part in parts:
                 yield part
 

@@ -3,8 +3,6 @@
 They are protocol buffers (etcd's wal/walpb/record.proto, snap/snappb/snap.proto, and raft's raftpb/raft.proto).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
@@ -41,7 +39,7 @@ def is_raft_learner(data_directory: Path, member: int, index: int) -> bool | Non
                 kind = _get_integer(change, 2)
                 if change[3] == [member] and kind in (_ADD_VOTER, _ADD_LEARNER):
                     changes[at] = kind == _ADD_LEARNER
-    except (OSError, ValueError, IndexError, TypeError):
+    except OSError, ValueError, IndexError, TypeError:
         return None
     return [is_learner, *changes.values()][-1] if last_index >= index else None
 

@@ -1,7 +1,5 @@
 """The configuration file of this head's etcd member. It is YAML; we write JSON, which is valid YAML."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import json
@@ -85,8 +83,8 @@ class LocalMember(Struct, frozen=True):
         Blocks. Raises Unavailable if the directory cannot be read.
         """
         try:
-            (self.data_directory / DATABASE_FILE).stat()  # `exists` hides some errors, and in Python 3.14 all.
-        except (FileNotFoundError, NotADirectoryError):
+            (self.data_directory / DATABASE_FILE).stat()  # `exists` hides errors.
+        except FileNotFoundError, NotADirectoryError:
             return False
         except OSError as err:
             raise Unavailable(f"cannot read {self.data_directory}: {err.strerror}") from err

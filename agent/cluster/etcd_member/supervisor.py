@@ -32,8 +32,6 @@ These states of the head take precedence, in this order:
 `problem`. They are only in memory. After a restart of the agent, the next pass fills them, and the times count anew.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
@@ -77,7 +75,7 @@ from agent.tls.identity import HeadIdentity, https_url
 
 log = structlog.get_logger()
 
-SEE_MEMBER_JOURNAL = Message("see `{}`", command("journalctl", "-u", ETCD_UNIT, root=True))
+SEE_MEMBER_JOURNAL = Message(t"see `{command('journalctl', '-u', ETCD_UNIT, root=True)}`")
 READY_TIMEOUT = 15.0
 """Seconds until a member must answer if there is a quorum."""
 REPLACE_AFTER = 60.0
@@ -89,9 +87,9 @@ REFUSED_START_INTERVAL = 60.0
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = Message(
-    "this head's etcd member has no data. The other heads replace it when etcd has a quorum: "
-    "start the heads that are down. Only if that is impossible, run on another head: {}",
-    ctl("database", "recover", on="other", root=True),
+    t"this head's etcd member has no data. The other heads replace it when etcd has a quorum: start the heads that "
+    t"are down. Only if that is impossible, run on another head: "
+    t"{ctl('database', 'recover', on='other', root=True)}"
 )
 
 
@@ -324,7 +322,7 @@ class MemberSupervisor:
             await self._unit.require_binary()
             member = self._local_member()
         except Unavailable as err:
-            self.problem = Message("this head cannot run an etcd member: {}", err)
+            self.problem = Message(t"this head cannot run an etcd member: {err}")
             return False
         self.problem = await self._checks.new_member_problem(member, listed)
         return self.problem is None
@@ -342,10 +340,8 @@ class MemberSupervisor:
         except Unavailable as err:
             ports = f"{urlsplit(self._identity().url or '').port} and {self._config.etcd.peer_port}"
             self.problem = Message(
-                "{}. All heads must reach each other at the ports {}. Check the firewalls, [heads] network, and "
-                "that this head's etcd is not older than all others",
-                err,
-                ports,
+                t"{err}. All heads must reach each other at the ports {ports}. Check the firewalls, [heads] "
+                t"network, and that this head's etcd is not older than all others"
             )
             raise Unavailable(self.problem, code=err.code) from err
         log.info("Database member started", member=name)
@@ -397,7 +393,7 @@ class MemberSupervisor:
             raise Unavailable(self._refusal, code="member-down")
         is_late = self._silence.exceeds(READY_TIMEOUT)
         self.problem = (
-            Message("this head's etcd member does not answer: {}", SEE_MEMBER_JOURNAL)
+            Message(t"this head's etcd member does not answer: {SEE_MEMBER_JOURNAL}")
             if is_late and self._store.has_quorum
             else None
         )

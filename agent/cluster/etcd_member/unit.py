@@ -1,7 +1,5 @@
 """The systemd unit of this head's etcd member, and the files that the unit needs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -10,7 +8,6 @@ import subprocess
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -35,8 +32,6 @@ The agent's own start waits for it, and has 90 s. systemd kills an etcd that has
 HIDDEN_DIRECTORIES = ("/opt/scyld", "/root", "/boot", "/home", "/run/user", "/tmp", "/var/tmp")
 """Where the unit cannot see a program, because of InaccessiblePaths=, ProtectHome= and PrivateTmp=."""
 _VISIBLE_BINARY = "/usr/local/bin/etcd"
-
-T = TypeVar("T")
 
 
 class EtcdUnit:
@@ -158,9 +153,9 @@ class EtcdUnit:
         if await self._disks.system.run(os.path.exists, "/etc/debian_version"):
             todo = Message.of(command("apt-get", "install", "etcd-server").then(systemctl("mask", "--now", "etcd")))
         else:
-            todo = Message("install etcd 3.4.17 or newer as {}, or set [etcd] binary to its path", self._binary)
+            todo = Message(t"install etcd 3.4.17 or newer as {self._binary}, or set [etcd] binary to its path")
         raise Unavailable(
-            Message("cannot start the database: there is no {}. Run: {}", self._binary, todo), code="no-etcd"
+            Message(t"cannot start the database: there is no {self._binary}. Run: {todo}"), code="no-etcd"
         )
 
     async def _check_not_hidden(self) -> None:
@@ -168,13 +163,10 @@ class EtcdUnit:
         target = Path(await self._disks.system.run(os.path.realpath, self._binary))
         for directory in self._hidden:
             if self._binary.is_relative_to(directory) or target.is_relative_to(directory):
+                install = command("install", target, _VISIBLE_BINARY, root=True)
                 reason = Message(
-                    "cannot start the database: the sandbox of its unit hides {}. Copy etcd with `{}`, set "
-                    "[etcd] binary = {}, and run `{}`",
-                    directory,
-                    command("install", target, _VISIBLE_BINARY, root=True),
-                    _VISIBLE_BINARY,
-                    ctl("setup", root=True),
+                    t"cannot start the database: the sandbox of its unit hides {directory}. Copy etcd with "
+                    t"`{install}`, set [etcd] binary = {_VISIBLE_BINARY}, and run `{ctl('setup', root=True)}`"
                 )
                 raise Unavailable(reason, code="no-etcd")
 
@@ -183,14 +175,11 @@ class EtcdUnit:
         ports = (("client_port", member.client_port, member.client_port_origin), ("peer_port", member.peer_port, ""))
         for key, port, origin in ports:
             if await self._disks.system.run(is_port_taken, member.address, port):
+                find_program = command("ss", "-ltnp", "sport", str(port), root=True)
                 return Message(
-                    "another program uses port {}{}, which etcd needs. To find it: `{}`. Stop it, or set another "
-                    "[etcd] {}, run `{}` and restart the agent",
-                    port,
-                    origin,
-                    command("ss", "-ltnp", "sport", str(port), root=True),
-                    key,
-                    ctl("config", "apply", root=True),
+                    t"another program uses port {port}{origin}, which etcd needs. To find it: `{find_program}`. "
+                    t"Stop it, or set another [etcd] {key}, run `{ctl('config', 'apply', root=True)}` and restart "
+                    t"the agent"
                 )
         return None
 
@@ -209,25 +198,24 @@ class EtcdUnit:
     async def _run_job(self, verb: JobType) -> None:
         """Run a job of systemd. Raises Unavailable with what to do."""
         failure = f"cannot {verb} the database"
-        look = Message("see `{}`", command("journalctl", "-u", ETCD_UNIT, root=True))
+        look = Message(t"see `{command('journalctl', '-u', ETCD_UNIT, root=True)}`")
         try:
             result = await self._units.run_job(verb, ETCD_UNIT, _JOB_TIMEOUT)
         except Forbidden as err:
-            raise Unavailable(
-                Message("{}: {}: as root, run `{}`", failure, err, ctl("config", "apply", root=True))
-            ) from err
+            raise Unavailable(Message(t"{failure}: {err}: as root, run `{ctl('config', 'apply', root=True)}`")) from err
         except NotFound as err:
             if verb is JobType.STOP:
                 return
             raise Unavailable(f"{failure}: {ETCD_UNIT} is not installed: install the package again") from err
         except TimedOut as err:
-            raise Unavailable(Message("{} within {} s: {}", failure, f"{_JOB_TIMEOUT:g}", look)) from err
+            seconds = f"{_JOB_TIMEOUT:g}"
+            raise Unavailable(Message(t"{failure} within {seconds} s: {look}")) from err
         except DependencyFailed as err:
-            raise Unavailable(Message("{}: {}: {}", failure, err, look)) from err
+            raise Unavailable(Message(t"{failure}: {err}: {look}")) from err
         if result != "done":
             if verb is JobType.START:
                 await self._check_not_hidden()
-            raise Unavailable(Message("{}: systemd says {}: {}", failure, result, look))
+            raise Unavailable(Message(t"{failure}: systemd says {result}: {look}"))
         if verb is JobType.STOP:
             await prepare_in_thread(
                 self._disks, lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True)
@@ -240,7 +228,7 @@ def _read_text(path: Path) -> str | None:
     return None
 
 
-async def prepare_in_thread(disks: Disks, work: Callable[[], T]) -> T:
+async def prepare_in_thread[T](disks: Disks, work: Callable[[], T]) -> T:
     """Run blocking work on the files of etcd. Raises Unavailable for an OSError, and if the disk hangs."""
 
     def name_file() -> T:

@@ -3,8 +3,6 @@
 The rules are those of etcd's upgrade guides (https://etcd.io/docs/v3.6/upgrades/).
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

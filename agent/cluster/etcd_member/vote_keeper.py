@@ -1,7 +1,5 @@
 """This head's vote in etcd when the head starts and when it shuts down. `own_vote.py` has the rules."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
@@ -52,9 +50,7 @@ class VoteKeeper:
             return None
         # The last pass may have been seconds ago, so ask etcd before this head is called not ready.
         if self._is_vote_due(self._cluster.listed) and self._is_vote_due(await self._cluster.read_members()):
-            return Message(
-                "this head waits to become an etcd voter. If this lasts for a minute, run: {}", ctl("status")
-            )
+            return Message(t"this head waits to become an etcd voter. If this lasts for a minute, run: {ctl('status')}")
         return None
 
     async def prepare_shutdown(self) -> None:

@@ -1,7 +1,5 @@
 """The advice for a join that a firewall may have blocked."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -39,12 +37,13 @@ def advise_firewall(
         f"--add-rich-rule=rule family=ipv{source.version} source address={source} port port={port} protocol=tcp accept"
         for source, port in product(sources, sorted(ports))
     )
+    advice = _advise_network(config, own, url, sources)
+    port_list = " and ".join(map(str, sorted(ports)))
+    source_list = " and ".join(map(str, sources))
+    open_ports = command("firewall-cmd", "--permanent", *rules, root=True).then(command("firewall-cmd", "--reload"))
     return Message(
-        "{}. Each head must accept the TCP ports {} from {}. With firewalld, run on both heads: {}",
-        _advise_network(config, own, url, sources),
-        " and ".join(map(str, sorted(ports))),
-        " and ".join(map(str, sources)),
-        command("firewall-cmd", "--permanent", *rules, root=True).then(command("firewall-cmd", "--reload")),
+        t"{advice}. Each head must accept the TCP ports {port_list} from {source_list}. With firewalld, run on "
+        t"both heads: {open_ports}"
     )
 
 
@@ -54,9 +53,8 @@ def _advise_network(config: Config, own: HeadIdentity, url: str, sources: list[I
         return ""
     if not config.heads.network:
         return Message(
-            ". This head has several networks. To use another one, set [heads] network on each head, run `{}` there, "
-            "and print a new join command",
-            ctl("setup", root=True),
+            t". This head has several networks. To use another one, set [heads] network on each head, run "
+            t"`{ctl('setup', root=True)}` there, and print a new join command"
         )
     host = urlsplit(url).hostname
     return "" if is_address(host) else f". The name {host} must resolve to that head's address in [heads] network"

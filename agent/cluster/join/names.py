@@ -1,7 +1,5 @@
 """Refuses a join after which the etcd members could not reach each other by their names."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

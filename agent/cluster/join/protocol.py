@@ -4,8 +4,6 @@ The join request uses the token and writes the head's record in one transaction.
 request, at any head of the cluster, until it gets an answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Annotated, Any
@@ -153,15 +151,13 @@ def check_clocks(joining_head: datetime, cluster: datetime) -> None:
     """Raise Conflict if two clocks differ by more than tokens allow."""
     difference = abs(joining_head - cluster)
     if difference > LEEWAY:
+        apart = f"{difference.total_seconds():.0f}"
+        allowed = f"{LEEWAY.total_seconds():.0f}"
         raise Conflict(
             Message(
-                "the clocks are {} s apart, and {} s are allowed: it is {} on the joining head and {} in the "
-                "cluster. To see which clock is wrong, run: {}",
-                f"{difference.total_seconds():.0f}",
-                f"{LEEWAY.total_seconds():.0f}",
-                rfc3339(joining_head),
-                rfc3339(cluster),
-                command("chronyc", "tracking", on="other"),
+                t"the clocks are {apart} s apart, and {allowed} s are allowed: it is {rfc3339(joining_head)} on "
+                t"the joining head and {rfc3339(cluster)} in the cluster. To see which clock is wrong, run: "
+                t"{command('chronyc', 'tracking', on='other')}"
             ),
             code="clock",
         )

@@ -3,8 +3,6 @@
 The advice never begins with a command that loses records or takes a working cluster apart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.base.text.advice import Message, ctl, head
@@ -34,46 +32,38 @@ def find_reinstalled_head(members: ClusterMembers, info: ClusterInfo, cluster: J
 def explain_reinstalled(uid: str, *, has_quorum: bool) -> Message:
     """Return the refusal to join the head `uid`, which has lost its state."""
     problem = Message(
-        "cannot join: the head at this URL is {} of this head's cluster, and has lost its state, as after a "
-        "new installation. This head has the records, so that head must join this one",
-        head(uid),
+        t"cannot join: the head at this URL is {head(uid)} of this head's cluster, and has lost its state, as "
+        t"after a new installation. This head has the records, so that head must join this one"
     )
     rejoin = Message(
-        "run here `{}` and `{}`, and there the printed command",
-        ctl("heads", "evict", uid),
-        ctl("token", "--join", root=True),
+        t"run here `{ctl('heads', 'evict', uid)}` and `{ctl('token', '--join', root=True)}`, and there the printed "
+        t"command"
     )
     if has_quorum:
-        return Message("{}: {}", problem, rejoin)
+        return Message(t"{problem}: {rejoin}")
     return Message(
-        "{}. Start the other heads, and wait for the quorum. Then {}. If no quorum is possible without that "
-        "head, use `{}` instead of the eviction",
-        problem,
-        rejoin,
-        ctl("database", "recover", root=True),
+        t"{problem}. Start the other heads, and wait for the quorum. Then {rejoin}. If no quorum is possible "
+        t"without that head, use `{ctl('database', 'recover', root=True)}` instead of the eviction"
     )
 
 
 def advise_keeping_records(restored: str) -> Message:
     """Return how a head without a quorum keeps the records that the head `restored` has lost."""
     return Message(
-        "start the other heads, if there are any. If that brings no quorum, run here `{}`, and then `{}`. On {}, run "
-        "the printed command with --force, which discards what was written there since it came back",
-        ctl("database", "recover", root=True),
-        ctl("token", "--join", root=True),
-        head(restored),
+        t"start the other heads, if there are any. If that brings no quorum, run here "
+        t"`{ctl('database', 'recover', root=True)}`, and then `{ctl('token', '--join', root=True)}`. On "
+        t"{head(restored)}, run the printed command with --force, which discards what was written there since it "
+        t"came back"
     )
 
 
 def explain_restored(uid: str, objects: int) -> Message:
     """Return the refusal to join the head `uid`, whose records are from before this head joined."""
     return Message(
-        "cannot join: {} has gone back to a time before this head joined, as after a snapshot. Its records would "
-        "replace the {} images, boot configurations or repositories of this head. To keep these, {}. To discard them "
-        "instead, add --force here. A backup is written first",
-        head(uid),
-        objects,
-        advise_keeping_records(uid),
+        t"cannot join: {head(uid)} has gone back to a time before this head joined, as after a snapshot. Its "
+        t"records would replace the {objects} images, boot configurations or repositories of this head. To keep "
+        t"these, {advise_keeping_records(uid)}. To discard them instead, add --force here. A backup is written "
+        t"first"
     )
 
 
@@ -81,20 +71,17 @@ def explain_joined(others: Sequence[str], *, is_same_cluster: bool, has_quorum: 
     """Return the refusal of a head that is in a cluster with the heads `others`."""
     if is_same_cluster:
         return Message(
-            "cannot join: this head already belongs to that cluster, but cannot use its database now. Wait a "
-            "minute. If this does not change, run: {}",
-            ctl("doctor"),
+            t"cannot join: this head already belongs to that cluster, but cannot use its database now. Wait a "
+            t"minute. If this does not change, run: {ctl('doctor')}"
         )
     move = (
-        Message("first run `{}`", ctl("leave"))
+        Message(t"first run `{ctl('leave')}`")
         if has_quorum
         else "wait for the quorum of its cluster and leave it, or add --force if that quorum is permanently lost"
     )
+    members = Message.of(head(others[0]), join_some([""], total=len(others)))
     return Message(
-        "cannot join: this head is in a cluster with {}, and the head at this URL is in another one. To add "
-        "that head to this cluster, run here `{}`, and there the printed command. Only if this head is to "
-        "discard its records for those of the other cluster, {}",
-        Message.of(head(others[0]), join_some([""], total=len(others))),
-        ctl("token", "--join", root=True),
-        move,
+        t"cannot join: this head is in a cluster with {members}, and the head at this URL is in another one. To "
+        t"add that head to this cluster, run here `{ctl('token', '--join', root=True)}`, and there the printed "
+        t"command. Only if this head is to discard its records for those of the other cluster, {move}"
     )

@@ -1,12 +1,10 @@
 """Runs one join or leave at a time. A request prepares the change, and a task finishes it even without the client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import structlog
 
@@ -16,8 +14,6 @@ from agent.base.text.advice import Worded
 from agent.cluster.lifecycle.step_log import StepLog
 
 log = structlog.get_logger()
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -71,7 +67,7 @@ class ChangeRunner:
         self._last = MembershipChange(claim, joining_url)
         return self._last
 
-    async def finish(
+    async def finish[T](
         self,
         change: MembershipChange,
         work: Coroutine[Any, Any, T],

@@ -1,7 +1,5 @@
 """Keeps a copy of this machine from acting as this head."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 

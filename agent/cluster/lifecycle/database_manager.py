@@ -1,7 +1,5 @@
 """The database of this head: SQLite on a single head, etcd in a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

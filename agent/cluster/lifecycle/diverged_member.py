@@ -1,7 +1,5 @@
 """Replaces this head's etcd member if it has other records than the majority."""
 
-from __future__ import annotations
-
 import structlog
 
 from agent.base.text.advice import Message, Worded, ctl
@@ -37,8 +35,8 @@ async def restart_if_diverged(
             backup=backup.name,
             todo=Worded(
                 Message(
-                    "if this head had the right records, and later changes may be discarded, run here: {}",
-                    ctl("database", "restore", backup.name, root=True),
+                    t"if this head had the right records, and later changes may be discarded, run here: "
+                    t"{ctl('database', 'restore', backup.name, root=True)}"
                 )
             ),
         )

@@ -1,7 +1,5 @@
 """Evicts the heads that are down. One of two heads has no quorum for that, and can only continue alone."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The conditions under which this head may form or join a cluster, leave it, or continue alone."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Unavailable
@@ -50,7 +48,7 @@ class MembershipChecks(Struct, frozen=True):
     async def check_own_record(self) -> None:
         """Raise Unavailable if this head has no record. In a cluster, such a head counts as removed."""
         if await self.store.get(Kind.HEAD, self.registry.self_uid) is None:
-            reason = Message("cannot form a cluster: this head has no record: {}", NO_RECORD_ADVICE)
+            reason = Message(t"cannot form a cluster: this head has no record: {NO_RECORD_ADVICE}")
             raise Unavailable(reason, code="no-record")
 
     async def check_join(self, info: ClusterInfo, cluster: JoinResponse, evidence: Evidence, *, force: bool) -> None:
@@ -104,30 +102,27 @@ class MembershipChecks(Struct, frozen=True):
         if not self.store.has_quorum:
             raise Unavailable(
                 Message(
-                    "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: {}",
-                    ctl("database", "recover", root=True),
+                    t"cannot leave: the database has no quorum. Start the other heads. If they will not return, "
+                    t"run: {ctl('database', 'recover', root=True)}"
                 ),
                 code="no-quorum",
             )
         if self.store.problem:
-            raise Unavailable(Message("cannot leave: {}", self.store.problem))
+            raise Unavailable(Message(t"cannot leave: {self.store.problem}"))
         departed = [uid for uid in self.other_heads() if self.registry.evidence.get(uid) is Evidence.OTHER_CLUSTER]
         if why := removal_refusal(await self.database.members(probe=True), self.registry.self_uid):
             if departed:
                 evict = ctl("heads", "evict", departed[0])
-                why = Message(
-                    "{}. {} now belongs to another cluster. First run: {}", why, head(departed[0], "Head "), evict
-                )
-            raise Conflict(Message("cannot leave: {}", why), code="quorum")
+                why = Message(t"{why}. {head(departed[0], 'Head ')} now belongs to another cluster. First run: {evict}")
+            raise Conflict(Message(t"cannot leave: {why}"), code="quorum")
 
     def check_recovery(self) -> None:
         """Raise Conflict unless the etcd of the heads has lost its quorum."""
         if self.current.engine == SQLITE:
             raise Conflict(
                 Message(
-                    "cannot recover: this head is alone, and its database needs no quorum. If the database is damaged, "
-                    "use `database restore`. To list the backups: {}",
-                    ctl("database", "backups"),
+                    t"cannot recover: this head is alone, and its database needs no quorum. If the database is "
+                    t"damaged, use `database restore`. To list the backups: {ctl('database', 'backups')}"
                 ),
                 code="not-etcd",
             )
@@ -139,8 +134,8 @@ class MembershipChecks(Struct, frozen=True):
         if self.store.has_quorum:
             raise Conflict(
                 Message(
-                    "cannot recover: the database has its quorum. To remove lost heads, run: {}",
-                    ctl("heads", "evict", "--down"),
+                    t"cannot recover: the database has its quorum. To remove lost heads, run: "
+                    t"{ctl('heads', 'evict', '--down')}"
                 ),
                 code="has-quorum",
             )
@@ -161,12 +156,12 @@ def _explain_own_objects(count: int) -> Message:
     The backup of a join cannot bring them back: its restore would replace the objects of the cluster.
     """
     file = "own-objects.json"
+    save = ctl("database", "save", file, root=True)
+    compare = ctl("database", "load", "--dry-run", file, root=True)
+    load = ctl("database", "load", file, root=True)
     return Message(
-        "cannot join: this head has {} images, boot configurations or repositories, and those of the cluster would "
-        "replace them. To allow that, add --force. A backup is written first. To keep both, run `{}` before the join. "
-        "After it, see what `{}` would add and change in the cluster. If that is right, run `{}`",
-        count,
-        ctl("database", "save", file, root=True),
-        ctl("database", "load", "--dry-run", file, root=True),
-        ctl("database", "load", file, root=True),
+        t"cannot join: this head has {count} images, boot configurations or repositories, and those of the cluster "
+        t"would replace them. To allow that, add --force. A backup is written first. To keep both, run `{save}` "
+        t"before the join. After it, see what `{compare}` would add and change in the cluster. If that is right, "
+        t"run `{load}`"
     )

@@ -1,7 +1,5 @@
 """Ends the wait of a request to leave when the other heads do not do their part. The leave itself continues."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -21,16 +19,14 @@ ListMembers = Callable[[], Awaitable[Sequence[EtcdMemberStatus]]]
 
 async def wait_until_stalled(list_members: ListMembers, registry: HeadRegistry) -> TimedOut:
     """Return the error for the request, once it has waited long enough."""
-    cause = Message("the other heads have not removed this one")
+    cause = Message(t"the other heads have not removed this one")
     for _ in range(MAX_CHECKS):
         await asyncio.sleep(STALL_INTERVAL)
         if obstacle := await _find_obstacle(list_members, registry):
             cause = obstacle
             break
     return TimedOut(
-        Message(
-            "the leave is not finished: {}. This head goes on by itself. To follow it, run: {}", cause, ctl("status")
-        )
+        Message(t"the leave is not finished: {cause}. This head goes on by itself. To follow it, run: {ctl('status')}")
     )
 
 
@@ -39,13 +35,13 @@ async def _find_obstacle(list_members: ListMembers, registry: HeadRegistry) -> M
     try:
         async with asyncio.timeout(_MEMBERS_TIMEOUT):
             members = await list_members()
-    except (AgentError, TimeoutError):
+    except AgentError, TimeoutError:
         others = _join_heads(set(registry.members.heads) - {registry.self_uid})
-        return Message("this head cannot list the etcd members. Check that the agent runs on {}", others)
+        return Message(t"this head cannot list the etcd members. Check that the agent runs on {others}")
     silent = {member.head_uid for member in members if member.is_voter and not member.healthy} - {registry.self_uid}
     if not silent:
         return None
-    return Message("the database does not answer through {}. Check that the agent runs there", _join_heads(silent))
+    return Message(t"the database does not answer through {_join_heads(silent)}. Check that the agent runs there")
 
 
 def _join_heads(uids: set[str]) -> Message:

@@ -1,7 +1,5 @@
 """Opens the database of this head's membership, starts its etcd member, and publishes this head's record."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -179,7 +177,7 @@ async def _stop_unused_member(unit: EtcdUnit) -> None:
         log.warning(
             "Unused database member not stopped",
             reason=Worded(err.message),
-            todo=Worded(Message("run: {}", systemctl("stop", ETCD_UNIT))),
+            todo=Worded(Message(t"run: {systemctl('stop', ETCD_UNIT)}")),
         )
 
 
@@ -188,8 +186,8 @@ async def _load_heads(registry: HeadRegistry) -> None:
         await registry.load()
     except AgentError as err:
         damaged = err.code == DatabaseDamaged.default_code
-        restore = Message("use `database restore`. To list the backups: {}", ctl("database", "backups"))
-        todo = restore if damaged else Message("fix this; the agent tries again by itself")
+        restore = Message(t"use `database restore`. To list the backups: {ctl('database', 'backups')}")
+        todo = restore if damaged else Message(t"fix this; the agent tries again by itself")
         log.error("Database cannot be used", reason=Worded(err.message), todo=Worded(todo))
 
 

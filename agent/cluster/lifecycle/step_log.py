@@ -1,7 +1,5 @@
 """The steps of a membership change, as the API shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

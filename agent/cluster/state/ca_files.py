@@ -4,8 +4,6 @@
 record no longer names it. All methods block, and raise Unavailable.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

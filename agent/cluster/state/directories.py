@@ -10,20 +10,17 @@ A change prepares a directory, and ends with one rename. So after a crash the he
 one. All methods block, so call them in a thread. They raise Unavailable if the disk fails.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Annotated, Any, Literal, ParamSpec, TypeVar
+from typing import Annotated, Any, Literal, override
 
 import msgspec
 import structlog
 from msgspec import Meta, Struct
-from typing_extensions import override
 
 from agent.base.api.json_codec import JSON_ERRORS
 from agent.base.disks import durable_files, file_presence
@@ -38,8 +35,6 @@ from agent.records.record_store import SQLITE
 
 log = structlog.get_logger()
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CURRENT, NEXT, FORMER = "current", "next", "former"
 DIRECTORIES = "memberships"
@@ -83,7 +78,7 @@ class Membership(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=
         return self.join is None and not self.leaving
 
 
-def _raises_unavailable(work: Callable[P, T]) -> Callable[P, T]:
+def _raises_unavailable[**P, T](work: Callable[P, T]) -> Callable[P, T]:
     @wraps(work)
     def attempt(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
@@ -118,16 +113,16 @@ class MembershipDirectory:
         try:
             return msgspec.json.decode(path.read_bytes(), type=Membership)
         except JSON_ERRORS as err:
+            start_anew = (
+                command("cd", self.path.parents[1], root=True)
+                .then(command("mv", DIRECTORIES, f"{DIRECTORIES}.damaged"))
+                .then(command("rm", "-f", CURRENT, NEXT, FORMER))
+            )
             raise Unavailable(
                 Message(
-                    "{} is damaged, or a newer agent wrote it: {}. Install that agent, or restore the file. "
-                    "If you have "
-                    "no copy of it, run `{}`. Then start the agent, restore a backup, and join the cluster again",
-                    path,
-                    str(err)[:100],
-                    command("cd", self.path.parents[1], root=True)
-                    .then(command("mv", DIRECTORIES, f"{DIRECTORIES}.damaged"))
-                    .then(command("rm", "-f", CURRENT, NEXT, FORMER)),
+                    t"{path} is damaged, or a newer agent wrote it: {str(err)[:100]}. Install that agent, or "
+                    t"restore the file. If you have no copy of it, run `{start_anew}`. Then start the agent, "
+                    t"restore a backup, and join the cluster again"
                 )
             ) from err
 
@@ -170,15 +165,13 @@ class MembershipDirectories:
             if found := list(filter(file_presence.exists, databases)):
                 newest = max(found, key=lambda path: path.stat().st_mtime).parent.relative_to(self._state)
                 link = self._state / CURRENT
+                relink = command("ln", "-s", "-T", newest, link, root=True).then(
+                    command("chown", "-h", f"--reference={self._state}", link)
+                )
                 raise Unavailable(
                     Message(
-                        "{} is missing or is not a symbolic link. "
-                        "To use the newest records, move it away if it exists, and "
-                        "run `{}`",
-                        link,
-                        command("ln", "-s", "-T", newest, link, root=True).then(
-                            command("chown", "-h", f"--reference={self._state}", link)
-                        ),
+                        t"{link} is missing or is not a symbolic link. To use the newest records, move it away if "
+                        t"it exists, and run `{relink}`"
                     )
                 )
             check_no_unknown_state(self._state)

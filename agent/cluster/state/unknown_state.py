@@ -1,7 +1,5 @@
 """Keeps the agent from starting with an empty database beside files that may hold its records."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatch
 from pathlib import Path
 
@@ -37,11 +35,9 @@ def check_no_unknown_state(state: Path) -> None:
         names = join_some([shell_quote(path.relative_to(state)) for path in unknown], _MAX_NAMES)
         raise Unavailable(
             Message(
-                "cannot start with an empty database: {} has files that may hold records: {}. Install the version "
-                "that wrote them, or bring back the rest of that state. If one of them was [database] path, set "
-                "that key again. To start empty, move them out of that directory",
-                state,
-                names,
+                t"cannot start with an empty database: {state} has files that may hold records: {names}. Install "
+                t"the version that wrote them, or bring back the rest of that state. If one of them was [database] "
+                t"path, set that key again. To start empty, move them out of that directory"
             ),
             code="unknown-state",
         )

@@ -1,7 +1,5 @@
 """Fetches the uploaded files that this head lacks, without a command."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Verifies this head's copies: each new version at once, and all of them again every `files.verify_every`."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Follows the ACL of a closed store, so that a user who is admitted later reads the earlier private uploads too."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

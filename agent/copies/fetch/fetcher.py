@@ -1,7 +1,5 @@
 """Fetches one file from other heads. The file gets its name only after its checksum has matched."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -273,7 +271,7 @@ class Fetcher:
         priority = self._catalog.priority
         return any(progress.source and priority(other) < priority(filename) for other, progress in self.running.items())
 
-    async def _read(self, transfer: _Transfer, uid: str, offset: int) -> AsyncGenerator[bytes, None]:
+    async def _read(self, transfer: _Transfer, uid: str, offset: int) -> AsyncGenerator[bytes]:
         """Yield a head's bytes. Only the time spent waiting for that head counts towards a stall."""
         filename = transfer.file.filename
         spare_id = transfer.spare_id
@@ -313,9 +311,9 @@ def _explain_no_source(reasons: dict[str, str]) -> Text:
     """Return why no head has sent a file. `reasons` is by uid."""
     if not reasons:
         return "there is no other head"
-    clauses = [Message("{}: {}", head(uid, "head "), reason) for uid, reason in sorted(reasons.items())]
+    clauses = [Message(t"{head(uid, 'head ')}: {reason}") for uid, reason in sorted(reasons.items())]
     shown = Message.join("; ", clauses[:_MAX_REASONS])
     more = ""
     if len(clauses) > _MAX_REASONS:
         more = f"; and {len(clauses) - _MAX_REASONS} more"
-    return Message("no head can send it ({}{})", shown, more)
+    return Message(t"no head can send it ({shown}{more})")

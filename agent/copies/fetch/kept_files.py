@@ -1,7 +1,5 @@
 """Files that no object names but this head still needs: replaced ones whose successor it lacks, and partial ones."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Mapping, Sequence, Set
 from typing import Annotated
@@ -111,10 +109,8 @@ class KeptFiles:
         for field, (*replaced, successor) in state.history.items():
             for name in replaced:
                 reasons[name] = Message(
-                    "{} referred to it. It is kept until this head has a verified copy of {}. Run: {}",
-                    files[successor].fields[field],
-                    successor,
-                    ctl("files", "sync"),
+                    t"{files[successor].fields[field]} referred to it. It is kept until this head has a verified "
+                    t"copy of {successor}. Run: {ctl('files', 'sync')}"
                 )
         return reasons
 

@@ -1,7 +1,5 @@
 """Limits the rate of a transfer or of a read. Pure."""
 
-from __future__ import annotations
-
 STEPS_PER_SECOND = 8
 """A limited transfer writes this many pieces a second."""
 

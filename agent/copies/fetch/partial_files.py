@@ -1,7 +1,5 @@
 """The files of unfinished fetches. Each is kept only while its fetch can resume."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Other places on this head that may have the bytes of a file: the trash, and files with the same checksum."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
@@ -80,7 +78,7 @@ class SpareFinder:
 
     async def read(
         self, filename: str, spare_id: str, offset: int, note_private: Callable[[bool], None]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield the bytes of a spare copy, from `offset` on. Before that, `note_private` learns if it is private."""
         try:
             async with self.open(filename, spare_id) as stored, aclosing(stored.blocks(offset, stored.size)) as blocks:

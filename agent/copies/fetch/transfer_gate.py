@@ -1,7 +1,5 @@
 """Decides which transfers to this head may run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

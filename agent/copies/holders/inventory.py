@@ -1,7 +1,5 @@
 """This head's inventory: the state of each file that objects name, in the form that other heads receive."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Container, Mapping

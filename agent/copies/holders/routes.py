@@ -1,7 +1,5 @@
 """Which head has which file: what heads tell each other, the answers of all, and what this head lacks."""
 
-from __future__ import annotations
-
 import asyncio
 
 from agent.copies.holders.inventory import READ_INVENTORY, InventoryAnswer, OwnInventory

@@ -1,7 +1,5 @@
 """Caches the list of the files that the agent's own records name."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Stats and hashes this head's copies. The reading of a file is stored for as long as the file exists."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -290,7 +288,7 @@ class CopyChecker:
                 filename=file.filename,
                 recorded=str(max(file.expected)),
                 found=str(copy.checksum),
-                todo=Worded(Message("to see whether another head can repair it, run: {}", ctl("status"))),
+                todo=Worded(Message(t"to see whether another head can repair it, run: {ctl('status')}")),
             )
         self._announce([copy])
         # The start and the end of damage must survive a crash. Any other lost reading only costs another read.

@@ -1,7 +1,5 @@
 """Decides the state of one copy from what the records expect, what was last read, and what is on the disk. Pure."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated, Literal, NamedTuple
 
@@ -218,7 +216,7 @@ def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | Non
     if copy.state in (CopyState.MISSING, CopyState.DAMAGED) and file.checksums and not file.checksum:
         return _as_disputed(copy, copy.state)
     if copy.state is CopyState.DAMAGED and not file.checksums:
-        reason = Message("{}, and a repair needs a recorded checksum", copy.reason)
+        reason = Message(t"{copy.reason}, and a repair needs a recorded checksum")
         return replace(copy, cause=FailureCause.NO_CHECKSUM, reason=reason)
     return copy
 
@@ -227,11 +225,11 @@ def protect_rebuilt(copy: Copy) -> Copy:
     """Return the copy, with a cause that blocks its repair if it may be a new build."""
     if not copy.is_rebuilt:
         return copy
-    reason = Message("{}. It has a new mtime, so it may be a new build", copy.reason)
+    reason = Message(t"{copy.reason}. It has a new mtime, so it may be a new build")
     if register := copy.file.build_set_command():
-        reason = Message("{}. To keep it, run in the store's directory: `{}`", reason, register)
+        reason = Message(t"{reason}. To keep it, run in the store's directory: `{register}`")
     sync = ctl("files", "sync", *operands(copy.filename))
-    reason = Message("{}. To replace it from another head: `{}`", reason, sync)
+    reason = Message(t"{reason}. To replace it from another head: `{sync}`")
     return replace(copy, cause=FailureCause.REBUILT, reason=reason)
 
 
@@ -322,5 +320,5 @@ def _judge_by_size(copy: Copy, stamp: FileStamp, *, is_current: bool) -> Copy:
 
 def _as_disputed(copy: Copy, state: CopyState) -> Copy:
     references = ctl("files", "references", *operands(copy.filename))
-    reason = Message("objects record different checksums for it. To see them: {}", references)
+    reason = Message(t"objects record different checksums for it. To see them: {references}")
     return replace(copy, state=state, cause=FailureCause.AMBIGUOUS, reason=reason)

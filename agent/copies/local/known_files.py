@@ -1,7 +1,5 @@
 """Tells from the readings in `checksums.json` which files objects had, and how each file has lost its object."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from pathlib import Path

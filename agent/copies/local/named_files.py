@@ -1,7 +1,5 @@
 """The files that objects name, with the sizes and checksums that the objects record. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from datetime import datetime

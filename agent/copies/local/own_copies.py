@@ -1,7 +1,5 @@
 """This head's copies, for the other features."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat
@@ -145,7 +143,7 @@ class OwnCopies:
                     return await incoming.rename(copy.filename)
             if obstacle is not IN_USE or not delays:
                 reason = await explain_obstacle(self._references, copy.filename, obstacle)
-                raise Conflict(Message("the damaged copy {}", reason))
+                raise Conflict(Message(t"the damaged copy {reason}"))
             await asyncio.sleep(delays.pop(0))
 
     @asynccontextmanager
@@ -168,7 +166,7 @@ class OwnCopies:
             copy = await self._checker.inspect_open(expected, stored.status)
             if copy.state is CopyState.DAMAGED:
                 verify = ctl("files", "verify", *operands(name))
-                reason = Message("this head's copy of {} is damaged: {}. Run: {}", name, copy.reason, verify)
+                reason = Message(t"this head's copy of {name} is damaged: {copy.reason}. Run: {verify}")
                 raise Conflict(reason, code="damaged")
             try:
                 yield stored

@@ -1,7 +1,5 @@
 """What follows if `checksums.json` cannot be read: a finding, and the refusal of cleanups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.text.advice import Message, command
@@ -22,11 +20,12 @@ async def find_problem(checker: CopyChecker, path: Path) -> OwnersUnknown | None
         return None
     if isinstance(error, PermissionError):
         chown = command("chown", "-h", f"{AGENT_USER}:", path, root=True)
-        remedy = Message("run `{}`", chown.then(command("chmod", "u+rw", path, root=True)))
+        give_back = chown.then(command("chmod", "u+rw", path, root=True))
+        remedy = Message(t"run `{give_back}`")
     else:
         give_up = command("mv", path, f"{path}.unreadable", root=True)
-        remedy = Message("repair its disk. If the file is lost, run `{}`. Then {}", give_up, LOSS_EFFECT)
-    return OwnersUnknown(path, Message("cannot be read ({})", error.strerror), remedy)
+        remedy = Message(t"repair its disk. If the file is lost, run `{give_up}`. Then {LOSS_EFFECT}")
+    return OwnersUnknown(path, Message(t"cannot be read ({error.strerror})"), remedy)
 
 
 async def examine_readings(checker: CopyChecker, path: Path) -> DoctorCheckResult:
@@ -34,5 +33,5 @@ async def examine_readings(checker: CopyChecker, path: Path) -> DoctorCheckResul
     unknown = await find_problem(checker, path)
     if unknown is None:
         return DoctorCheckResult([])
-    detail = Message("{} {}. Until that is fixed, a cleanup is refused", path, unknown.effect)
+    detail = Message(t"{path} {unknown.effect}. Until that is fixed, a cleanup is refused")
     return DoctorCheckResult([warning(CHECK, THIS_HEAD, detail, unknown.remedy, cause="checksums-unreadable")])

@@ -1,7 +1,5 @@
 """Decides how a file has lost its last object. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 

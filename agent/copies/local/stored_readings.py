@@ -1,7 +1,5 @@
 """The file `checksums.json`. It has the last reading of each file, and so tells which files a cleanup may take."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable
@@ -20,8 +18,8 @@ log = structlog.get_logger()
 
 READINGS_FILE = "checksums.json"
 LOSS_EFFECT = Message(
-    "this head reads its files again. No cleanup takes the uploads that it had replaced, and one may take "
-    "the files of objects that went with a restore or a forced join"
+    t"this head reads its files again. No cleanup takes the uploads that it had replaced, and one may take the "
+    t"files of objects that went with a restore or a forced join"
 )
 
 _SAVE_RATE = 100
@@ -123,5 +121,5 @@ def _log_damage(reason: str) -> None:
         file=READINGS_FILE,
         reason=reason,
         effect=Worded(LOSS_EFFECT),
-        todo=Worded(Message("before the next cleanup, check `{}`", ctl("files", "unused"))),
+        todo=Worded(Message(t"before the next cleanup, check `{ctl('files', 'unused')}`")),
     )

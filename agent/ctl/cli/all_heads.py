@@ -1,7 +1,5 @@
 """--all-heads: runs any command on every head, through this head's agent."""
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Mapping, Sequence
@@ -109,7 +107,7 @@ class _AllHeads:
 
     def _confirm(self, plans: Mapping[str, AnyResult]) -> None:
         failed = self._display.sort_heads(uid for uid in self.labels if uid not in plans)
-        merged = self.merge(plans, [Message("{} has no plan, and is left out.", head(uid)) for uid in failed])
+        merged = self.merge(plans, [Message(t"{head(uid)} has no plan, and is left out.") for uid in failed])
         if self._display.can_ask:
             self._display.confirm(self._action, merged, word=getattr(self._arguments, "confirm_word", ""))
         else:  # Without --yes, only the heads fail that need consent.
@@ -125,5 +123,5 @@ def _report_bug(err: Exception, command: str, uid: str) -> CliError:
     for line in mask_secrets("".join(traceback.format_exception(err))).splitlines():
         eprint(line)
     return CliError(
-        Message("cannot run `{}`: the answer of {} could not be processed: {}", command, head(uid, "head "), repr(err))
+        Message(t"cannot run `{command}`: the answer of {head(uid, 'head ')} could not be processed: {repr(err)}")
     )

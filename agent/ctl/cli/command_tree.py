@@ -1,7 +1,5 @@
 """The commands of cw-headctl, their groups and synonyms, and the way through their parsers."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """How commands differ for an agent that runs with --dev. Its directory is that of the socket."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 
@@ -16,8 +14,8 @@ _REFUSED = {
     "setup": "the socket is that of an agent with --dev, which needs no setup. To set up this machine as a head, "
     "run it without CW_HEADCTL_SOCKET and --socket",
     "config apply": Message(
-        "an agent with --dev has no units and no polkit rule. To see what makes it use a changed configuration: {}",
-        ctl("status"),
+        t"an agent with --dev has no units and no polkit rule. To see what makes it use a changed configuration: "
+        t"{ctl('status')}"
     ),
 }
 
@@ -26,7 +24,7 @@ def adapt_arguments(arguments: Arguments, directory: Path) -> None:
     """Change the arguments for the agent of that directory. Raises CliError for a refused command."""
     command = arguments.command
     if reason := _REFUSED.get(command):
-        raise CliError(Message("cannot run `{}`: {}", command, reason))
+        raise CliError(Message(t"cannot run `{command}`: {reason}"))
     arguments.dev_directory = directory
     arguments.root = False  # The agent knows its owner.
     if command.startswith("services") and (directory / DEV_MARKER).read_text().strip() == SystemdAccess.USER:

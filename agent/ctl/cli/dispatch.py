@@ -1,7 +1,5 @@
 """Runs a parsed command: on this head, on another one, or on all heads."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -20,14 +18,14 @@ from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.interaction import Display
 from agent.ctl.display.output import print_result, set_head_namer
 from agent.ctl.display.result import AnyResult
+lazy from agent.ctl.cli.all_heads import run_on_all_heads  # A command for one head starts without it.
+lazy from agent.ctl.cli.dev_agent import adapt_arguments  # It loads the configuration, which takes long.
 
 
 def run_command(arguments: Arguments) -> ExitStatus:
     """Run the command and print its result. Raises CliError."""
     directory = Path(os.path.realpath(arguments.socket)).parent
     if arguments.socket != DEFAULT_SOCKET and os.path.isfile(directory / DEV_MARKER):
-        from agent.ctl.cli.dev_agent import adapt_arguments  # It loads the configuration, which takes long.
-
         adapt_arguments(arguments, directory)
     check_options(arguments)
     arguments.display = Display(as_json=arguments.json, assume_yes=arguments.yes)
@@ -54,8 +52,6 @@ def _run_once(arguments: Arguments, agent: AgentEndpoint) -> AnyResult | None:
     # A rolling restart visits the heads by itself.
     if not arguments.all_heads or getattr(arguments, "rolling", False):
         return run_on_head(arguments, agent)
-    from agent.ctl.cli.all_heads import run_on_all_heads  # A command for one head starts without it.
-
     return run_on_all_heads(arguments, agent)
 
 

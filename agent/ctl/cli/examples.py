@@ -1,7 +1,5 @@
 """The examples in the help and the manual page of cw-headctl. A test parses each one."""
 
-from __future__ import annotations
-
 EXAMPLES = {
     "status": ["cw-headctl status", "cw-headctl status --all-heads --watch"],
     "doctor": ["sudo cw-headctl doctor --verbose"],

@@ -1,7 +1,5 @@
 """The help of cw-headctl, and its advice for a wrong word. A command line that is right does not load this module."""
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from argparse import Action, ArgumentParser

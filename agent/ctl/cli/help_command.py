@@ -1,7 +1,5 @@
 """cw-headctl help."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.cli.parser import parse_arguments

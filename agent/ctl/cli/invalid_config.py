@@ -1,7 +1,5 @@
 """Names an error in the configuration when no agent can, as after the socket has reached its trigger limit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.text.advice import Message
@@ -25,5 +23,5 @@ def add_config_error(error: CliError, path: Path) -> None:
 
     list_unfinished([check])  # With a base.ini, `load` looks at the store, which may hang.
     if problems:
-        error.reason = Message("{}, and the configuration is not valid: {}", error.reason, problems[0])
+        error.reason = Message(t"{error.reason}, and the configuration is not valid: {problems[0]}")
         error.hint = Message.of(hint_after(error.reason))

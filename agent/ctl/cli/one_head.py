@@ -1,7 +1,5 @@
 """Runs a command on one head, and makes the advice in its output act on that head."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

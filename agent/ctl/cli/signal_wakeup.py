@@ -4,8 +4,6 @@ Python only notes a signal, and runs its handler later in the main thread. If th
 thread begins to wait, for a lock, a socket or the terminal, nothing interrupts the wait.
 """
 
-from __future__ import annotations
-
 import signal
 import socket
 import threading

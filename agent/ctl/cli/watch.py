@@ -1,7 +1,5 @@
 """--watch: repeats any read-only command, and shows each result."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
@@ -81,7 +79,7 @@ def _show_failure(err: CliError, interval: float, display: Display) -> None:
         print_error(err)
         print_failure(err)
     elif can_redraw(sys.stdout):
-        _draw(notice(Message("cw-headctl: {}", err)), interval)
+        _draw(notice(Message(t"cw-headctl: {err}")), interval)
     else:
         print_error(err)
 

@@ -1,16 +1,12 @@
 """What an agent says about itself: its version, its database and its report."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from agent.base.api import basic_endpoints
 from agent.base.text.advice import Text
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
-
-if TYPE_CHECKING:  # `doctor` needs no msgspec.
-    from agent.cluster.wire import AgentSummary
+lazy from agent.cluster.wire import SHOW_PEER_URL, AgentSummary  # `doctor` needs no msgspec.
 
 DOCTOR_TIMEOUT = 15.0
 """Seconds for the agent's checks. They end within two."""
@@ -18,8 +14,6 @@ DOCTOR_TIMEOUT = 15.0
 
 def get_cluster_info(agent: AgentEndpoint, doing: Text) -> AgentSummary:
     """Return the database, the CA, the version and the `run` of the agent. Raises CliError."""
-    from agent.cluster.wire import SHOW_PEER_URL  # `doctor` needs no msgspec.
-
     return request(agent, SHOW_PEER_URL, doing=doing, timeout=10.0).data
 
 

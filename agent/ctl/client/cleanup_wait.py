@@ -1,19 +1,15 @@
 """Waits for a running cleanup on this or another head. Only one runs at a time, and the others get 409 `busy`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypeVar
+lazy import random  # A command that does not wait starts without it.
 
 from agent.base.text.advice import Message, head, moment
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.wait_budget import WaitBudget
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import eprint
-
-T = TypeVar("T")
 
 DEFAULT_WAIT = 3600.0
 """Seconds on each head. If the 15 heads of the largest cluster start together, each has four minutes."""
@@ -31,7 +27,7 @@ class CleanupWait:
         self._delay = _FIRST_DELAY
         self.has_waited = False
 
-    def send(self, attempt: Callable[[AgentEndpoint], T], *, retry: Callable[[AgentEndpoint], T] | None = None) -> T:
+    def send[T](self, attempt: Callable[[AgentEndpoint], T], *, retry: Callable[[AgentEndpoint], T] | None = None) -> T:
         """Repeat a request while the agent is busy. After a refusal, `retry` replaces it. Raises the last CliError.
 
         The request itself is the poll: the agent refuses it before it searches or changes anything.
@@ -55,8 +51,6 @@ class CleanupWait:
         eprint(_describe_wait(refusal, self._budget.seconds))
 
     def _back_off(self, deadline: float) -> None:
-        import random  # A command that does not wait starts without it.
-
         remaining = max(deadline - time.monotonic(), 0)
         # Without jitter, heads with the same timer would collide again at each attempt.
         pause = min(self._delay * random.uniform(0.5, 1.0), remaining)
@@ -70,11 +64,8 @@ def _describe_wait(refusal: CliError, seconds: float) -> Message:
     match refusal.data:
         case {"holder": str(holder), "work": str(work), "since": str(since)}:
             return Message(
-                "Waiting for {} to {}, which it began {}. This command waits at most {}.",
-                head(holder, "head "),
-                work,
-                moment(since, "at "),
-                limit,
+                t"Waiting for {head(holder, 'head ')} to {work}, which it began {moment(since, 'at ')}. This "
+                t"command waits at most {limit}."
             )
         case _:  # Work that does not take the cluster's lock, such as a backup.
-            return Message("Waiting for another task to end, at most {}. The agent says: {}", limit, refusal.reason)
+            return Message(t"Waiting for another task to end, at most {limit}. The agent says: {refusal.reason}")

@@ -1,13 +1,13 @@
 """The HTTP connection to the agent's Unix socket."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
+
+lazy import msgspec
 
 from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.host.unix_socket import call_with_address
@@ -89,8 +89,6 @@ def _encode(body: Any) -> bytes | None:
         return body
 
     def from_struct(value: Any) -> Any:
-        import msgspec
-
         return msgspec.to_builtins(value, order="deterministic")
 
     return json.dumps(body, default=from_struct).encode()

@@ -1,7 +1,5 @@
 """Reads a stream of Server-Sent Events from the agent."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from collections.abc import Iterator
@@ -31,9 +29,8 @@ def read_events(agent: AgentEndpoint, endpoint: AnyEndpoint, doing: str) -> Iter
                 name = value
             elif field == "data" and name == "end":
                 end = json.loads(value)
-                raise CliError(
-                    Message("cannot {}: {}", doing, Message.from_steps(read_steps(end.get("steps")), end["reason"]))
-                )
+                why = Message.from_steps(read_steps(end.get("steps")), end["reason"])
+                raise CliError(Message(t"cannot {doing}: {why}"))
             elif field == "data":
                 yield name, json.loads(value)
         raise http.client.RemoteDisconnected("the agent closed the connection")

@@ -1,7 +1,5 @@
 """Turns a failed connection, or an error of the agent, into a CliError with the next command."""
 
-from __future__ import annotations
-
 import functools
 import http.client
 import json
@@ -17,16 +15,16 @@ from agent.base.text.remote_advice import direct_fields, direct_to_head
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
 from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 
-DOCTOR_HINT = Message(". To see why: {}", ctl("doctor"))
-NEXT_STEP_HINT = Message(". For the next step: {}", ctl("doctor"))
+DOCTOR_HINT = Message(t". To see why: {ctl('doctor')}")
+NEXT_STEP_HINT = Message(t". For the next step: {ctl('doctor')}")
 _HERE = "here"
 """The `on` of a command for the machine of cw-headctl, whichever head it has asked."""
+_MAKE_TOKEN = ctl("token", "--lifespan", "5min", "--permissions", "HeadsRead", on=_HERE, root=True)
 _TOKEN_HINT = Message(
-    "this needs a token. Log in there, or run here as root: {} "
-    "(to change something: HeadsRead,HeadsWrite). Then pass the token with --token-file",
-    ctl("token", "--lifespan", "5min", "--permissions", "HeadsRead", on=_HERE, root=True),
+    t"this needs a token. Log in there, or run here as root: {_MAKE_TOKEN} (to change something: "
+    t"HeadsRead,HeadsWrite). Then pass the token with --token-file"
 )
-_VERSION_HINT = Message(". The agent may have another version than this command. To compare them: {}", ctl("doctor"))
+_VERSION_HINT = Message(t". The agent may have another version than this command. To compare them: {ctl('doctor')}")
 _HINTS: dict[str, Text] = {
     "internal": DOCTOR_HINT,
     "method-not-allowed": _VERSION_HINT,
@@ -57,15 +55,15 @@ def connection_error(
             f"{agent.socket} is not open to you: become root, or a member of the group clusterware-admin. "
             "After you have joined that group, log in again"
         )
-        return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.DENIED)
+        return CliError(Message(t"cannot {doing}: {reason}"), ExitStatus.DENIED)
     if isinstance(err, TimeoutError):
         outcome = "The agent may continue, so the removal may go on" if may_go_on else "The agent may continue"
         reason = f"no answer within {agent.timeout or timeout:g} s. {outcome}. To wait longer: --timeout"
-        return CliError(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+        return CliError(Message(t"cannot {doing}: {reason}"), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
     why = getattr(err, "strerror", None) or str(err) or "no answer"
     origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
     reason = f"no agent answers on {agent.socket}{origin} ({why})"
-    return NoAgent(Message("cannot {}: {}", doing, reason), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
+    return NoAgent(Message(t"cannot {doing}: {reason}"), ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
 
 
 def hint_after(reason: Message) -> Text:
@@ -82,14 +80,14 @@ def parse_envelope(
         direct_advice = functools.partial(direct_fields, uid=agent.head)
     try:
         envelope = json.loads(text, object_hook=direct_advice)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         envelope = None
     if not isinstance(envelope, dict):
         raise CliError(f"cannot {doing}: {agent.socket} is not the socket of an agent (HTTP {status}). Check --socket")
     if status < 400 or (status in partial and isinstance(envelope.get("data"), list)):
         return envelope
     if status == 401 and agent.head and not agent.token:
-        raise CliError(Message("cannot {} of another head: {}", doing, _TOKEN_HINT), ExitStatus.DENIED)
+        raise CliError(Message(t"cannot {doing} of another head: {_TOKEN_HINT}"), ExitStatus.DENIED)
     raise _read_refusal(status, envelope, agent, doing)
 
 
@@ -101,7 +99,8 @@ def _read_refusal(status: int, envelope: Mapping[str, Any], agent: AgentEndpoint
     hint = _HINTS.get(code, "")
     exit_status = _EXIT_STATUSES.get(status, ExitStatus.FAILED)
     if code == "unreachable" and agent.head:  # A refused join has this code, too.
-        hint = Message(". On that head, run: {}", command("systemctl", "status", AGENT_UNIT, on=agent.head))
+        show_unit = command("systemctl", "status", AGENT_UNIT, on=agent.head)
+        hint = Message(t". On that head, run: {show_unit}")
         exit_status = ExitStatus.UNREACHABLE
     if any(advised.words[0] == CTL for advised in reason.commands):  # The reason has the next step.
         hint = ""
@@ -120,4 +119,4 @@ def _with_action(reason: Message, doing: Text) -> Message:
     reason = Message.of(*parts)
     if str(reason).startswith("cannot "):
         return reason
-    return Message("cannot {}: {}", doing, reason)
+    return Message(t"cannot {doing}: {reason}")

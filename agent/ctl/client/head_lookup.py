@@ -1,7 +1,5 @@
 """Names of heads: for --head, for arguments, and for tables."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re
@@ -54,9 +52,7 @@ def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
     if len(found) == 1:
         return found[0]
     reason = f"it may be {' or '.join(sorted(found))}" if found else "there is no such head"
-    raise CliError(
-        Message("cannot find head {}: {}. To list the heads: {}", name, reason, ctl("heads")), ExitStatus.USAGE
-    )
+    raise CliError(Message(t"cannot find head {name}: {reason}. To list the heads: {ctl('heads')}"), ExitStatus.USAGE)
 
 
 def head_label(uid: str, heads: Mapping[str, Mapping[str, Any]]) -> str:

@@ -1,16 +1,11 @@
 """Asks several heads at the same time."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def run_in_parallel(work: Callable[[str], T], uids: Collection[str]) -> dict[str, T]:
+def run_in_parallel[T](work: Callable[[str], T], uids: Collection[str]) -> dict[str, T]:
     """Call `work` with each uid, and return the results by uid. Raises the first exception after all have ended."""
     results = {uid: Future[T]() for uid in uids}
 

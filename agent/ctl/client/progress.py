@@ -1,9 +1,6 @@
 """Polls the agent for the progress of a long request."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, TypeVar
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.api.progress import Progress
@@ -13,24 +10,25 @@ from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.output import name_head
 from agent.ctl.display.progress import show_polled
+lazy from agent.cluster.wire import Step
 
-if TYPE_CHECKING:
-    from agent.cluster.wire import Step
-
-_Answer = TypeVar("_Answer", bound="Progress | list[Step] | None")
 _POLL_TIMEOUT = 5.0
 
 
-def show_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer], doing: Text) -> AbstractContextManager[None]:
+def show_progress[Answer: Progress | list[Step] | None](
+    agent: AgentEndpoint, endpoint: Endpoint[Answer], doing: Text
+) -> AbstractContextManager[None]:
     """Show on one line of the terminal what the agent answers at `endpoint`, until the block ends."""
     return show_polled(lambda: _request_progress(agent, endpoint), doing)
 
 
-def _request_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer]) -> Progress | None:
+def _request_progress[Answer: Progress | list[Step] | None](
+    agent: AgentEndpoint, endpoint: Endpoint[Answer]
+) -> Progress | None:
     answer: Progress | list[Step] | None
     try:
         answer = request(agent, endpoint, doing="get the progress", timeout=_POLL_TIMEOUT).data
-    except (CliError, ValueError):  # Another head may refuse this route.
+    except CliError, ValueError:  # Another head may refuse this route.
         return None
     if not answer:
         return Progress(0, 0)

@@ -1,7 +1,5 @@
 """Asks the agent which services a name, an alias or a pattern means."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
@@ -48,7 +46,7 @@ def _match_services(agent: AgentEndpoint, pattern: str, doing: str) -> list[str]
     names = {row.unit: row.unit for row in list_rows(agent, doing)}
     if units := find_units(pattern, names):
         return [short_name(unit) for unit in units]
-    raise UnknownServiceError(Message("cannot {}: {}", doing, describe_unknown(pattern, names)), code="not-found")
+    raise UnknownServiceError(Message(t"cannot {doing}: {describe_unknown(pattern, names)}"), code="not-found")
 
 
 def find_logged_units(agent: AgentEndpoint, names: Sequence[str], has_lines: Callable[[str], bool]) -> list[str]:

@@ -1,7 +1,5 @@
 """Tells an answer of an agent with another version from a bug of cw-headctl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -21,25 +19,21 @@ def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
     """
     try:
         yield
-    except (AttributeError, LookupError, TypeError, ValueError):
+    except AttributeError, LookupError, TypeError, ValueError:
         version = _request_version(agent)
         if version in (None, __version__):
             raise
         if agent.head:
             reason = Message(
-                "the agent of {} has another version, {}, and its answer has an unknown format. "
-                "Run the command on that head",
-                agent.head_name,
-                version,
+                t"the agent of {agent.head_name} has another version, {version}, and its answer has an unknown "
+                t"format. Run the command on that head"
             )
         else:
             reason = Message(
-                "the agent has another version, {}, and its answer has an unknown format. "
-                "To finish the upgrade, run: {}",
-                version,
-                ctl("setup", root=True),
+                t"the agent has another version, {version}, and its answer has an unknown format. To finish the "
+                t"upgrade, run: {ctl('setup', root=True)}"
             )
-        raise CliError(Message("cannot {}: {}", doing, reason)) from None
+        raise CliError(Message(t"cannot {doing}: {reason}")) from None
 
 
 def _request_version(agent: AgentEndpoint) -> str | None:

@@ -1,7 +1,5 @@
 """The value of --lock-timeout. The parser imports it, so it must not load the HTTP client."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """cw-headctl doctor. It imports no msgspec, so that it works where the libraries are broken."""
 
-from __future__ import annotations
-
 import socket
 from argparse import ArgumentParser
 from collections.abc import Iterator, Sequence
@@ -102,7 +100,7 @@ def render_examination(examination: Examination) -> Iterator[Line]:
         shown = [finding for finding in shown if finding.level is not Level.OK or finding.check in _ALWAYS_SHOWN]
     yield from format_findings(shown)
     if examination.is_scanning:
-        yield Message("The scan of the file store is still running. For its result, run: {}", ctl("files", "unused"))
+        yield Message(t"The scan of the file store is still running. For its result, run: {ctl('files', 'unused')}")
     summary = summarize(examination.findings)
     if examination.is_verbose or examination.is_one_of_many:
         yield summary
@@ -140,7 +138,7 @@ def _explain_failure(err: CliError, on_host: Sequence[Finding], dev_directory: P
         return finding
     if dev_directory:
         start = Command(("clusterware-head-agent", "--dev", str(dev_directory)))
-        return reword(finding, todo=Message("`{}`", start))
+        return reword(finding, todo=Message(t"`{start}`"))
     return reword(finding, todo=hung_agent_hint(on_host))
 
 

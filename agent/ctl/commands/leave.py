@@ -1,7 +1,5 @@
 """cw-headctl leave."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from collections.abc import Iterator, Mapping
 
@@ -85,7 +83,7 @@ def _render_plan(plan: LeavePlan) -> Iterator[Block]:
     cluster = "its cluster"
     if plan.cluster_size:
         cluster += f" of {plan.cluster_size}"
-    yield Message("{} leaves {} and continues alone, with its own copy of the objects.", name, cluster)
+    yield Message(t"{name} leaves {cluster} and continues alone, with its own copy of the objects.")
     yield from describe_tokens(plan.tokens)
     yield from describe_sole_files(plan.sole_files)
 
@@ -95,7 +93,7 @@ def _render_departure(departure: Departure) -> Iterator[Block]:
     for step in result.steps:
         yield f"{step.step}: {step.result}"
     remaining = format_count(len(result.remaining), "other head")
-    yield Message("{} has left {}, and continues alone.", head(result.left, "Head "), remaining)
+    yield Message(t"{head(result.left, 'Head ')} has left {remaining}, and continues alone.")
     if result.records and result.records.unread_data:
         yield from describe_source(result.records)
     yield from describe_tokens(departure.tokens, have_ended=True)

@@ -1,7 +1,5 @@
 """cw-headctl report: an archive for support."""
 
-from __future__ import annotations
-
 import copy
 import io
 import os
@@ -70,8 +68,8 @@ def write_report(arguments: Arguments) -> Result[Archive]:
         heads = _write_archive(path, _collect_files(arguments))
         size = os.stat(path).st_size
     except OSError as err:
-        todo = Message("Name another file, such as: {}", ctl("report", "/run/report.tar.gz", root=True))
-        raise CliError(Message("cannot write {}: {}. {}", path, err.strerror, todo)) from None
+        todo = Message(t"Name another file, such as: {ctl('report', '/run/report.tar.gz', root=True)}")
+        raise CliError(Message(t"cannot write {path}: {err.strerror}. {todo}")) from None
     archive = Archive(path, size, arguments.display.sort_heads(heads, lambda head: head.uid))
     as_json = {
         "file": path,

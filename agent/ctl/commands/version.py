@@ -1,7 +1,5 @@
 """cw-headctl version."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent import __version__

@@ -1,15 +1,11 @@
 """The blocks that a view returns: lines and tables, before their layout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from agent.base.text.advice import Command, Message, Part, Text, moment
 from agent.ctl.display.formats import sanitize
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -121,7 +117,7 @@ def on_screen(lines: Iterable[Line]) -> Iterator[Line]:
             yield line
 
 
-def map_messages(block: T, change: Callable[[Message], Message]) -> T:
+def map_messages[T](block: T, change: Callable[[Message], Message]) -> T:
     """Return a line, a table, a cell or a list of those, with each of its messages and commands changed."""
     changed: object = block
     match block:

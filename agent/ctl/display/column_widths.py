@@ -1,7 +1,5 @@
 """Fits the columns of a table into the width of a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.cells import cell_len

@@ -1,7 +1,5 @@
 """Formats single values for people: ages, counts and names."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from datetime import datetime
@@ -14,7 +12,7 @@ def format_age(time: str, now: float) -> str:
     """Return how long ago a time in RFC 3339 was, such as `3 days` or `in 2 hours`. Other text stays as it is."""
     try:
         seconds = now - datetime.fromisoformat(time).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return time
     if seconds <= -2:
         # The margin keeps a time that was just set to 4 hours from being 3 hours.

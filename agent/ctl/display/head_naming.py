@@ -1,7 +1,5 @@
 """Puts the names of heads in the place of their uids."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,20 +1,15 @@
 """What a command shows and asks while it runs: confirmations, questions, and the events of a stream."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from agent.base.text.advice import Message, Text
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import natural_key
 from agent.ctl.display.output import eprint_result, format_result, name_head
 from agent.ctl.display.result import AnyResult
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -38,7 +33,7 @@ class Display:
         """Whether an operator can answer, and has not turned the questions off."""
         return sys.stdin.isatty() and not self.assume_yes
 
-    def sort_heads(self, items: Iterable[T], uid_of: Callable[[T], str] = str) -> list[T]:
+    def sort_heads[T](self, items: Iterable[T], uid_of: Callable[[T], str] = str) -> list[T]:
         """Sort items by the names of their heads, for a terminal. A pipe and --json keep the given order."""
         if not self.is_terminal:
             return list(items)
@@ -63,13 +58,13 @@ class Display:
             return
         if not self.can_ask:
             raise CliError(
-                Message("cannot {}: there is no terminal to confirm it. To confirm it in advance, add --yes", action),
+                Message(t"cannot {action}: there is no terminal to confirm it. To confirm it in advance, add --yes"),
                 ExitStatus.USAGE,
             )
         if self.shown_items is not None:
             if plan.to_confirm and plan.to_confirm <= self.shown_items:
                 return
-            raise CliError(Message("cannot {}: its plan has grown since it was shown. Run the command again", action))
+            raise CliError(Message(t"cannot {action}: its plan has grown since it was shown. Run the command again"))
         if word:
             has_agreed = _read_answer(f"Type {word} to continue: ") == word
         else:

@@ -1,7 +1,5 @@
 """--json: the field `changed` of results, and failures as data."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

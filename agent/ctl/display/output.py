@@ -1,13 +1,11 @@
 """Prints results to standard output, and messages to standard error."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TextIO
+from typing import TextIO
 
 from agent.base.text.advice import CTL, Message, Text
 from agent.ctl.display.blocks import Block, Line, select_diagnostics
@@ -16,10 +14,7 @@ from agent.ctl.display.pipe import format_for_pipe
 from agent.ctl.display.result import AnyResult, notice
 from agent.ctl.display.sudo import add_sudo, came_through_sudo
 from agent.log.facts import mask_message
-
-if TYPE_CHECKING:
-    from agent.ctl.display.terminal import Terminal
-
+lazy from agent.ctl.display.terminal import Terminal
 
 _name_head: Callable[[str], str] = str
 
@@ -76,11 +71,12 @@ def open_terminal(stream: TextIO) -> Terminal | None:
     if not stream.isatty():
         return None
     try:
-        from agent.ctl.display.terminal import Terminal
+        terminal_class = Terminal  # This loads it.
     except Exception:  # noqa: BLE001  # A damaged library can raise anything, and `doctor` must still report it.
         return None
     coloured = can_redraw(stream) and not os.environ.get("NO_COLOR")
-    return Terminal(_measure_width(stream), time.time(), coloured, stream.encoding, _name_head, came_through_sudo())
+    width = _measure_width(stream)
+    return terminal_class(width, time.time(), coloured, stream.encoding, _name_head, came_through_sudo())
 
 
 def _measure_width(stream: TextIO) -> int:

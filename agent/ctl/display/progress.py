@@ -1,23 +1,22 @@
 """Progress of long requests, for people at a terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+
+lazy from rich import progress
+lazy from rich.console import Console
+lazy from rich.live import Live
+lazy from rich.progress import Progress as ProgressBar
+lazy from rich.table import Column
+lazy from rich.text import Text
 
 from agent.base.api.progress import Progress
 from agent.base.text.advice import Message
 from agent.ctl.display.formats import sanitize
 from agent.ctl.display.output import can_redraw, open_terminal
-
-if TYPE_CHECKING:
-    from rich.console import Console
-    from rich.progress import Progress as ProgressBar
-
 
 _INTERVAL = 0.5
 """Seconds between two polls."""
@@ -50,9 +49,6 @@ def show_transfer(label: str, total: int | None) -> Iterator[Transfer]:
     if console is None:
         yield Transfer(None)
         return
-    from rich import progress
-    from rich.table import Column
-
     name = Column(no_wrap=True, overflow="crop", max_width=max(console.width - 56, 8))
     display = progress.Progress(
         progress.TextColumn("{task.description}", markup=False, table_column=name),
@@ -93,16 +89,11 @@ def _open_console() -> Console | None:
     terminal = open_terminal(sys.stderr)
     if terminal is None:
         return None
-    from rich.console import Console
-
     colours = "standard" if terminal.coloured else None
     return Console(stderr=True, width=terminal.width, color_system=colours, markup=False, emoji=False)  # type: ignore[arg-type]
 
 
 def _draw(console: Console, poll: Callable[[], Progress | None], doing: Message | str, ended: threading.Event) -> None:
-    from rich.live import Live
-    from rich.text import Text
-
     begun = time.monotonic()
     while not _LINE.acquire(blocking=False):
         if ended.wait(_INTERVAL):

@@ -1,23 +1,19 @@
 """The result of a command: a typed value, the views that render it, and the exit status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import KW_ONLY, dataclass, replace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from agent.base.text.advice import Message
 from agent.ctl.display.blocks import Block, map_messages
 from agent.ctl.display.errors import ExitStatus
 
-T = TypeVar("T")
-
-View = Callable[[T], Iterable[Block]]
+type View[T] = Callable[[T], Iterable[Block]]
 """Renders a value. It sends no request and prints nothing."""
 
 
 @dataclass(frozen=True)
-class Result(Generic[T]):
+class Result[T]:
     """What a command has found or done, or its plan."""
 
     value: T

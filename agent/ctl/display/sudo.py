@@ -3,8 +3,6 @@
 One `sudo` before a line would cover only its first command, and none of its redirections.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -3,8 +3,6 @@
 All text reaches rich as `Text`, so rich never reads it as markup.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence

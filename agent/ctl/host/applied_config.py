@@ -1,7 +1,5 @@
 """Loads the configuration, and compares it with the files that `cw-headctl config apply` writes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path
@@ -22,7 +20,7 @@ def load_config(path: Path, auto: AutoValues | None = None) -> Config:
         check_readable(path, system_files.AGENT_USER)
     except ConfigError as err:
         if os.geteuid() != 0 and err.is_denied:
-            raise CliError(Message("{}: use sudo", err), ExitStatus.DENIED) from None
+            raise CliError(Message(t"{err}: use sudo"), ExitStatus.DENIED) from None
         raise CliError(err.message) from None
     if problem := system_files.find_unusable_value(config):
         raise CliError(f"{path}: {problem}")
@@ -39,7 +37,7 @@ def refuse_unusable_ports(config: Config, path: Path) -> None:
 
 def format_warnings(config: Config) -> list[Text]:
     """Return a line for each warning about the file. They do not change the exit status."""
-    return [Message("Warning: {}", text) for text in config.warnings]
+    return [Message(t"Warning: {text}") for text in config.warnings]
 
 
 def find_differences(config: Config) -> dict[Path, str | None]:

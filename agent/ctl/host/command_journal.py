@@ -1,7 +1,5 @@
 """Journal lines of cw-headctl itself, for what it changes without the agent."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks of this machine for cw-headctl doctor: systemd, the journal, the configuration and the clock."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -35,6 +33,7 @@ from agent.ctl.host import (
 from agent.ctl.host.silent_disks import check_disks, list_unfinished
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import THIS_HEAD, Finding, failed
+lazy from agent.tokens.ssh_keys import UnusableKey, parse_signing_key
 
 _COMMAND_TIMEOUT = 5.0
 _ATTEMPT_TIMEOUT = 5.0
@@ -199,7 +198,7 @@ def _command_output(*command: str) -> str:
         done = subprocess.run(
             command, capture_output=True, text=True, timeout=_COMMAND_TIMEOUT, check=False, errors="replace"
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return done.stdout
 
@@ -221,8 +220,6 @@ def ssh_key_problem(path: Path) -> str | None:
         return None if os.geteuid() else "permission denied"
     except OSError as err:
         return err.strerror
-    from agent.tokens.ssh_keys import UnusableKey, parse_signing_key
-
     try:
         parse_signing_key(text)
     except UnusableKey as err:

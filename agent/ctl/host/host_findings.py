@@ -1,7 +1,5 @@
 """Findings about this machine, from the properties of units, files and the configuration. Pure functions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -53,7 +51,7 @@ def parse_units(output: str) -> dict[str, dict[str, str]]:
 def systemctl_unavailable() -> list[Finding]:
     """Return the finding for a systemctl that does not answer."""
     todo = Message(
-        "see `{}`; root can ask systemd without D-Bus: run this with sudo", command("systemctl", "status", "dbus")
+        t"see `{command('systemctl', 'status', 'dbus')}`; root can ask systemd without D-Bus: run this with sudo"
     )
     return [warning("units", "systemd", "systemctl does not answer", todo, cause="systemd-away")]
 
@@ -63,7 +61,7 @@ def hung_agent_hint(findings: Sequence[Finding]) -> Message | None:
     problems = {finding.check for finding in findings if finding.level is not Level.OK}
     if problems & {"agent", "socket", "systemd", "units"}:
         return None
-    return Message("systemd restarts a hung agent within a minute. To restart it now: `{}`", _RESTART)
+    return Message(t"systemd restarts a hung agent within a minute. To restart it now: `{_RESTART}`")
 
 
 def failed_unit(units: UnitProperties) -> str:
@@ -107,10 +105,10 @@ def failed_etcd_start(failure: StartFailure) -> Finding:
 
 def _check_loaded(unit: Mapping[str, str]) -> Finding | None:
     if unit.get("LoadState") in (None, "not-found"):
-        todo = Message("install the package clusterware-head-agent. If pip has installed it, run as root `{}`", _SETUP)
+        todo = Message(t"install the package clusterware-head-agent. If pip has installed it, run as root `{_SETUP}`")
         return failed("agent", SERVICE_UNIT, "the unit is not installed", todo, cause="agent-missing")
     if unit.get("LoadState") == "masked":
-        todo = Message("`{}`, then `{}`", systemctl("unmask", SERVICE_UNIT), _START)
+        todo = Message(t"`{systemctl('unmask', SERVICE_UNIT)}`, then `{_START}`")
         return failed("agent", SERVICE_UNIT, "the unit is masked: nothing can start it", todo, cause="agent-masked")
     return None
 
@@ -122,19 +120,20 @@ def _explain_config_exit(config_error: Text | None) -> Finding:
         state = "still wrong"
         first_step = "fix this, then "
     detail = f"it ended because of its configuration (status 78), which is {state}"
-    return failed("agent", SERVICE_UNIT, detail, Message("{}`{}`", first_step, _SETUP), cause="agent-failed")
+    return failed("agent", SERVICE_UNIT, detail, Message(t"{first_step}`{_SETUP}`"), cause="agent-failed")
 
 
 def _explain_closed_socket(last_error: str) -> Finding:
     detail = f"it cannot listen, so the agent is not started{last_error}"
     find = command("ss", "-ltnp", root=True)
-    todo = Message("find the program that has an address of [api] listen: `{}`. Fix that, then run `{}`", find, _START)
+    todo = Message(t"find the program that has an address of [api] listen: `{find}`. Fix that, then run `{_START}`")
     return failed("agent", SOCKET_UNIT, detail, todo, cause="socket-closed")
 
 
 def _explain_inactive(unit: Mapping[str, str], config_error: Text | None, last_error: str) -> Finding:
     state = unit.get("ActiveState")
-    todo = Message("`{}`, then `{}`", command("journalctl", "-u", SERVICE_UNIT, "-p", "warning", "-n", "50"), _START)
+    show_warnings = command("journalctl", "-u", SERVICE_UNIT, "-p", "warning", "-n", "50")
+    todo = Message(t"`{show_warnings}`, then `{_START}`")
     if state in ("activating", "reloading", "refreshing", "deactivating"):
         times = f", restarted {unit['NRestarts']} times" if unit.get("NRestarts", "0") != "0" else ""
         detail = f"it is {state} ({unit.get('SubState')}{times}){last_error}"
@@ -144,12 +143,12 @@ def _explain_inactive(unit: Mapping[str, str], config_error: Text | None, last_e
         return failed("agent", SERVICE_UNIT, detail, todo, cause="agent-failed")
     detail = f"it is not running ({state}){last_error}"
     if config_error:
-        todo = Message("fix the configuration, then `{}`", _SETUP)
+        todo = Message(t"fix the configuration, then `{_SETUP}`")
         return failed("agent", SERVICE_UNIT, detail, todo, cause="agent-stopped")
     fix = _START
     if unit.get("UnitFileState") == "disabled":
         fix = systemctl("enable", "--now", SOCKET_UNIT, SERVICE_UNIT)
-    return failed("agent", SERVICE_UNIT, detail, Message("`{}`", fix), cause="agent-stopped", command=fix)
+    return failed("agent", SERVICE_UNIT, detail, Message(t"`{fix}`"), cause="agent-stopped", command=fix)
 
 
 def _check_enabled(unit: Mapping[str, str]) -> Finding:
@@ -157,7 +156,7 @@ def _check_enabled(unit: Mapping[str, str]) -> Finding:
         return ok("agent", SERVICE_UNIT, "it runs, and starts at boot")
     detail = "it runs, but is not enabled: it will not start at boot"
     fix = systemctl("enable", SOCKET_UNIT, SERVICE_UNIT)
-    return warning("agent", SERVICE_UNIT, detail, Message("`{}`", fix), cause="agent-disabled", command=fix)
+    return warning("agent", SERVICE_UNIT, detail, Message(t"`{fix}`"), cause="agent-disabled", command=fix)
 
 
 def check_unit_files(units: UnitProperties) -> list[Finding]:
@@ -167,7 +166,7 @@ def check_unit_files(units: UnitProperties) -> list[Finding]:
     ]
     if not stale:
         return [ok("unit files", "systemd", "loaded")]
-    todo = Message("`{}`, then `{}`", systemctl("daemon-reload"), _RESTART)
+    todo = Message(t"`{systemctl('daemon-reload')}`, then `{_RESTART}`")
     detail = "changed on disk since systemd loaded them"
     return [warning("unit files", ", ".join(stale), detail, todo, cause="unit-files-changed")]
 
@@ -175,7 +174,7 @@ def check_unit_files(units: UnitProperties) -> list[Finding]:
 def check_socket(units: UnitProperties, permissions: tuple[int, str] | None, path: str) -> list[Finding]:
     """Check that only operators can use the socket. `permissions` are its mode and group."""
     fix = systemctl("restart", SOCKET_UNIT, SERVICE_UNIT)
-    todo = Message("make a new one: `{}`", fix)
+    todo = Message(t"make a new one: `{fix}`")
     if units.get(SOCKET_UNIT, {}).get("ActiveState") not in ("active", None):
         return [failed("socket", SOCKET_UNIT, "it does not listen", todo, cause="socket-closed", command=fix)]
     if permissions is None:
@@ -194,7 +193,7 @@ def check_dependencies(units: UnitProperties, *, runs_etcd: bool) -> list[Findin
     if units.get("etcd.service", {}).get("ActiveState") == "active" and runs_etcd:
         detail = "the distribution's etcd runs, and the agent does not use it"
         fix = systemctl("mask", "--now", "etcd.service")
-        findings.append(warning("etcd", "etcd.service", detail, Message("`{}`", fix), cause="second-etcd", command=fix))
+        findings.append(warning("etcd", "etcd.service", detail, Message(t"`{fix}`"), cause="second-etcd", command=fix))
     return findings
 
 
@@ -211,8 +210,9 @@ def _check_polkit(polkit: Mapping[str, str]) -> Finding:
     else:
         return ok("polkit", "polkit.service", "installed")
     detail += ": the agent cannot start or stop services"
-    install = command("apt-get", "install", "polkitd", root=True), command("dnf", "install", "polkit", root=True)
-    todo = Message("`{}`", fix) if fix else Message("`{}`, or `{}`", *install)
+    on_debian = command("apt-get", "install", "polkitd", root=True)
+    on_rhel = command("dnf", "install", "polkit", root=True)
+    todo = Message(t"`{fix}`") if fix else Message(t"`{on_debian}`, or `{on_rhel}`")
     return failed("polkit", "polkit.service", detail, todo, cause="polkit-unavailable", command=fix)
 
 
@@ -227,10 +227,9 @@ def check_clock_sync(*, synchronized: bool | None) -> list[Finding]:
     """Check whether something synchronizes the clock. None means unknown."""
     if synchronized is False:
         todo = Message(
-            "if this head is the site's source of time, this is expected, and the trash still expires. "
-            "Otherwise run `{}` (chrony on Debian), and see whether it has a server: `{}`",
-            systemctl("enable", "--now", "chronyd"),
-            command("chronyc", "sources"),
+            t"if this head is the site's source of time, this is expected, and the trash still expires. Otherwise "
+            t"run `{systemctl('enable', '--now', 'chronyd')}` (chrony on Debian), and see whether it has a server: "
+            t"`{command('chronyc', 'sources')}`"
         )
         return [warning("time sync", THIS_HEAD, "the clock is not synchronized", todo, cause="clock-unsynchronized")]
     detail = "the clock is synchronized" if synchronized else "unknown, as in a container"
@@ -243,7 +242,7 @@ def check_versions(running: str | None, installed: str) -> list[Finding]:
         return []
     detail = f"version {running} runs, and {installed} is installed"
     fix = _RESTART
-    return [warning("version", SERVICE_UNIT, detail, Message("`{}`", fix), cause=Cause.RESTART_NEEDED, command=fix)]
+    return [warning("version", SERVICE_UNIT, detail, Message(t"`{fix}`"), cause=Cause.RESTART_NEEDED, command=fix)]
 
 
 def check_host_name(of_agent: str | None, of_machine: str) -> list[Finding]:
@@ -252,7 +251,7 @@ def check_host_name(of_agent: str | None, of_machine: str) -> list[Finding]:
         return []
     detail = f"restart needed: this machine is now {of_machine}, but the agent still uses {of_agent}"
     fix = _RESTART
-    return [warning("host name", THIS_HEAD, detail, Message("`{}`", fix), cause=Cause.RESTART_NEEDED, command=fix)]
+    return [warning("host name", THIS_HEAD, detail, Message(t"`{fix}`"), cause=Cause.RESTART_NEEDED, command=fix)]
 
 
 def check_pip_installation(prefix: str, setup: Command, *, is_current: bool, missing: Sequence[str]) -> list[Finding]:
@@ -261,7 +260,7 @@ def check_pip_installation(prefix: str, setup: Command, *, is_current: bool, mis
     if not is_current:
         detail = "the units are those of another version or directory"
         findings.append(
-            warning("installation", prefix, detail, Message("`{}`", setup), cause="units-outdated", command=setup)
+            warning("installation", prefix, detail, Message(t"`{setup}`"), cause="units-outdated", command=setup)
         )
     if missing:
         detail = f"there is no {' and no '.join(missing)}: systemd cannot reload the agent or its etcd"
@@ -275,10 +274,12 @@ def missing_mount(mount: MissingMount) -> Finding:
     fix = mount.command
     detail = "it is not mounted, so the agent cannot use its directory there"
     if mount.is_noauto:
-        todo = Message("it has noauto in fstab, so check whether another head has that disk. On a standby, ignore this")
+        todo = Message(
+            t"it has noauto in fstab, so check whether another head has that disk. On a standby, ignore this"
+        )
         return failed("mount", str(mount.point), detail, todo, cause="not-mounted")
     todo = Message(
-        "run `{}`. If that file system no longer exists, remove its line in /etc/fstab or its mount unit", fix
+        t"run `{fix}`. If that file system no longer exists, remove its line in /etc/fstab or its mount unit"
     )
     return failed("mount", str(mount.point), detail, todo, cause="not-mounted", command=fix)
 

@@ -1,7 +1,5 @@
 """The values for head-agent.auto.ini: those that are in use, and those that replace a default which does not work."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection
 from dataclasses import replace

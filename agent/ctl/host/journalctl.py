@@ -1,7 +1,5 @@
 """Runs journalctl for the commands that show a journal."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 
@@ -10,8 +8,8 @@ from agent.ctl.display.errors import CliError
 from agent.log.journal_query import CLOSED_DIRECTORY, select_newest
 
 MAY_NOT_READ = Message(
-    "you may not read it. Use sudo, or become a member of the group systemd-journal and log in again. {}",
-    CLOSED_DIRECTORY,
+    t"you may not read it. Use sudo, or become a member of the group systemd-journal and log in again. "
+    t"{CLOSED_DIRECTORY}"
 )
 JSON_OPTIONS = ("--output=json", "--quiet", "--all")
 """Only JSON lines, and no null for a long field."""

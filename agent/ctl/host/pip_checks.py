@@ -1,7 +1,5 @@
 """Whether an installation by pip can be this machine's agent. Each problem is a reason with the next command."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -45,19 +43,16 @@ def _package_problem() -> Text | None:
     if (unit := pip_files.find_packaged_unit()) is None:
         return None
     prefix = pip_files.PREFIX if unit.is_relative_to(pip_files.PREFIX) else "/usr"
+    setup = command(f"{prefix}/bin/cw-headctl", "setup", root=True)
     return Message(
-        "a package or `make install` has installed the agent too, with {}. "
-        "Remove one of the two. To use the other one, run: {}",
-        unit,
-        command(f"{prefix}/bin/cw-headctl", "setup", root=True),
+        t"a package or `make install` has installed the agent too, with {unit}. Remove one of the two. To use the "
+        t"other one, run: {setup}"
     )
 
 
 def _systemd_problem() -> Text | None:
     if shutil.which("systemctl") is None:
-        return Message(
-            "this machine has no systemd. To try the agent without it, run: {}", command(AGENT_UNIT, "--dev")
-        )
+        return Message(t"this machine has no systemd. To try the agent without it, run: {command(AGENT_UNIT, '--dev')}")
     if shutil.which("systemd-sysusers") is None:
         return "there is no systemd-sysusers, which makes the agent's user. Install the package that has it"
     return _version_problem("systemd", "systemctl") or _version_problem("polkit", "pkaction")
@@ -95,7 +90,7 @@ def _code_problem() -> Text | None:
     if Path(package).resolve() != PACKAGE.resolve():
         return _with_reinstall_command(f"{find_python()} alone loads {package}, not {PACKAGE}")
     if problem := _first(map(sandbox_problem, interpreter)):
-        return Message("{}. {}", problem, _INSTALL_PYTHON)
+        return Message(t"{problem}. {_INSTALL_PYTHON}")
     if problem := _first(map(sandbox_problem, search_path)):
         return _with_reinstall_command(problem)
     own = [find_python(), PACKAGE]
@@ -113,7 +108,7 @@ def _code_problem() -> Text | None:
 def _execute_problem(python: Path) -> Text | None:
     if python.stat().st_mode & stat.S_IXOTH:
         return None
-    return Message("the user {} cannot execute {}. Run: {}", AGENT_USER, python, _open_command(python, python))
+    return Message(t"the user {AGENT_USER} cannot execute {python}. Run: {_open_command(python, python)}")
 
 
 def change_problem(top: Path) -> Text | None:
@@ -126,10 +121,8 @@ def change_problem(top: Path) -> Text | None:
             todo = f"Install it where only root can write, such as {_SUGGESTED_ENVIRONMENT}"
             other: Text = ""
             if not status.st_mode & stat.S_ISVTX:  # A directory such as /tmp must stay open to all.
-                other = Message(". Or, if you trust what is there, run: {}", _restrict_command(path, top))
-            return Message(
-                "other users can change {}, and so the code that root and the agent run. {}{}", path, todo, other
-            )
+                other = Message(t". Or, if you trust what is there, run: {_restrict_command(path, top)}")
+            return Message(t"other users can change {path}, and so the code that root and the agent run. {todo}{other}")
         if path.is_symlink() and not is_root_controlled(path):
             return f"other users can replace {path.resolve()}, the target of {path}. Replace the link by a copy"
     return None
@@ -144,7 +137,7 @@ def read_problem(top: Path) -> Text | None:
         if path.is_dir():
             needed |= stat.S_IXOTH
         if "__pycache__" not in path.parts and path.exists() and path.stat().st_mode & needed != needed:
-            return Message("the user {} cannot read {}. Run: {}", AGENT_USER, path, _open_command(path, top))
+            return Message(t"the user {AGENT_USER} cannot read {path}. Run: {_open_command(path, top)}")
     return None
 
 
@@ -189,7 +182,7 @@ def _walk(top: Path) -> Iterator[Path]:
 def _with_reinstall_command(problem: Text) -> Message:
     python = Path(sys.base_prefix, "bin", f"python{sysconfig.get_python_version()}").resolve()
     if sandbox_problem(python):
-        return Message("{}. {}", problem, _INSTALL_PYTHON)
+        return Message(t"{problem}. {_INSTALL_PYTHON}")
     place = _SUGGESTED_ENVIRONMENT
     commands = [
         [str(python), "-m", "venv", "--system-site-packages", place],
@@ -197,7 +190,7 @@ def _with_reinstall_command(problem: Text) -> Message:
         [f"{place}/bin/cw-headctl", "setup"],
     ]
     run = reduce(Command.then, (command(*words, root=True) for words in commands))
-    return Message("{}. Install it for the whole machine, as root: {}", problem, run)
+    return Message(t"{problem}. Install it for the whole machine, as root: {run}")
 
 
 def _source() -> str:

@@ -3,14 +3,14 @@
 They are below /usr/local, so that `systemctl mask` and `systemctl edit` work as for a package.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
+
+lazy from argcomplete.shell_integration import shellcode  # `doctor` must work without the libraries.
 
 from agent.base.disks.listing import list_entries
 from agent.base.host.installation import PACKAGED_DOCUMENTS
@@ -34,8 +34,6 @@ _PACKAGED_DAEMON = f"/usr/libexec/{AGENT_UNIT}/{AGENT_UNIT}"
 
 def render(python: Path, package: Path) -> dict[Path, str]:
     """Return the text of each file, for the agent in the directory `package`."""
-    from argcomplete.shell_integration import shellcode  # `doctor` must work without the libraries.
-
     data = package / "data"
     files = {
         SYSUSERS: _read(data / f"{AGENT_UNIT}.sysusers"),

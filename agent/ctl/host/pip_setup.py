@@ -1,7 +1,5 @@
 """What the scripts of the deb do, for an installation by pip: install, upgrade, remove, and give way to a package."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """What to do if SELinux may have kept systemd from a file of the agent's units."""
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Mapping
 from pathlib import Path
@@ -30,20 +28,20 @@ def is_module_installed() -> bool:
 def advise_on_labels(files: Mapping[Path, str | None], *, needs_module: bool) -> list[Message]:
     """Return the next steps for files with these types. A label that the platform may have chosen stays."""
     denials = command("ausearch", "-m", "avc", "-ts", "recent", root=True)
-    steps = [Message("SELinux is enforcing. To see whether it has denied systemd access, run `{}`", denials)]
+    steps = [Message(t"SELinux is enforcing. To see whether it has denied systemd access, run `{denials}`")]
     if wrong := [path for path, file_type in files.items() if file_type in WRONG_TYPES]:
         restore = command("restorecon", "-v", *wrong, root=True)
-        steps.append(Message("A file that was moved keeps its old label. To reset it, run `{}`", restore))
+        steps.append(Message(t"A file that was moved keeps its old label. To reset it, run `{restore}`"))
     if needs_module and not _MODULE_TYPES.isdisjoint(files.values()):
         steps.append(_advise_on_module())
-    return [*steps, Message("If a denial remains, allow that access in a local policy module")]
+    return [*steps, Message(t"If a denial remains, allow that access in a local policy module")]
 
 
 def _advise_on_module() -> Message:
     if _COMPILED.exists():
         load = command("semodule", "-X", _PACKAGE_PRIORITY, "-i", _COMPILED, root=True)
-        return Message("Load the agent's policy module: `{}`", load)
-    return Message("Install the package checkpolicy, and load the agent's policy module: `{}`", _build_command())
+        return Message(t"Load the agent's policy module: `{load}`")
+    return Message(t"Install the package checkpolicy, and load the agent's policy module: `{_build_command()}`")
 
 
 def _build_command() -> Command:

@@ -1,7 +1,5 @@
 """Finds directories whose disk hangs, so that a command can leave them alone."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import threading

@@ -3,8 +3,6 @@
 The exit status names the step (systemd.exec(5), "Process Exit Codes"). systemd's own message often names no file.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping, Sequence
@@ -108,12 +106,9 @@ def _parse_paths(setting: str, values: Sequence[str]) -> list[str]:
 
 def describe_failure(failure: StartFailure) -> Message:
     """Return the step, with the files that may be involved."""
-    files = [Message("{} ({})", path, label) if label else path for path, label in failure.files.items()]
-    return Message(
-        "systemd could not start it: step {} failed, which depends on {}",
-        failure.step.name,
-        Message.join(", ", files or failure.unit_files or [failure.unit]),
-    )
+    files = [Message(t"{path} ({label})") if label else path for path, label in failure.files.items()]
+    sources = Message.join(", ", files or failure.unit_files or [failure.unit])
+    return Message(t"systemd could not start it: step {failure.step.name} failed, which depends on {sources}")
 
 
 def recommend_remedy(failure: StartFailure) -> Message:
@@ -121,11 +116,11 @@ def recommend_remedy(failure: StartFailure) -> Message:
     steps: list[Text] = [*failure.selinux_advice]
     if failure.files:
         show = command("ls", "-ldLZ", *failure.files, root=True)
-        steps.append(Message("Each path {}. Check that with `{}`", failure.step.requirement, show))
+        steps.append(Message(t"Each path {failure.step.requirement}. Check that with `{show}`"))
     if failure.step in (_USER, GROUP):
         create = command("systemd-sysusers", root=True)
         steps.append("The unit's user and groups must be in /etc/passwd and /etc/group, or in a directory service")
-        steps.append(Message("To create the agent's own, run `{}`", create))
-    steps.append(Message("For the unit's settings and drop-ins, see `{}`", command("systemctl", "cat", failure.unit)))
-    steps.append(Message("After the correction, run `{}`", ctl("setup", root=True)))
+        steps.append(Message(t"To create the agent's own, run `{create}`"))
+    steps.append(Message(t"For the unit's settings and drop-ins, see `{command('systemctl', 'cat', failure.unit)}`"))
+    steps.append(Message(t"After the correction, run `{ctl('setup', root=True)}`"))
     return Message.join(". ", steps)

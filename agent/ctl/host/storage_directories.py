@@ -1,7 +1,5 @@
 """The file store, the state directory and the boot directory: root creates them, and checks the agent's access."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re
@@ -60,8 +58,8 @@ def create_directories(config: Config, *, enables_boot: bool = False) -> list[st
     default = StateConfig().directory
     if not os.path.lexists(state) and not find_missing_mount(state):
         if saved_uid(default) == config.head.uid:
-            todo = Message("Stop the agent and its etcd, then run: {}", command("cp", "-a", default, state, root=True))
-            raise CliError(Message("{}: this head's keys and records are not there. {}", state, todo))
+            todo = Message(t"Stop the agent and its etcd, then run: {command('cp', '-a', default, state, root=True)}")
+            raise CliError(Message(t"{state}: this head's keys and records are not there. {todo}"))
         _create_directory(state, 0o700, user.uid, user.gid)
         done.append(f"Made {state}, for the agent alone")
     if (boot := config.boot_directory) and not (sandbox_problem(boot) or find_missing_mount(boot)):
@@ -119,7 +117,7 @@ def _find_boot_problems(config: Config) -> list[Text]:
     if problem := sandbox_problem(boot):
         return [f"{problem}. Change [boot] directory"]
     if mount := find_missing_mount(boot):
-        return [Message("the boot directory cannot be used: {}", mount.problem)]
+        return [Message(t"the boot directory cannot be used: {mount.problem}")]
     try:
         foreign = list_directory(boot).foreign
     except OSError as err:
@@ -128,7 +126,7 @@ def _find_boot_problems(config: Config) -> list[Text]:
         return [f"the agent has not made {join_some(foreign)} in {boot}. Move that away, or change [boot] directory"]
     if _owner_uid(boot := boot.resolve()) != _user_uid(AGENT_USER):
         run = command("chown", "-Rh", f"{AGENT_USER}:", boot, root=True)
-        return [Message("the agent cannot write to {}, which belongs to another user. Run: {}", boot, run)]
+        return [Message(t"the agent cannot write to {boot}, which belongs to another user. Run: {run}")]
     return []
 
 
@@ -140,15 +138,13 @@ def _find_state_problems(config: Config) -> list[Text]:
         run = command("rm", state, root=True).then(command("mkdir", state)).then(add).then(command("mount", state))
         return [
             Message(
-                "the agent cannot start: {} is a symbolic link, and systemd needs a directory there. Run: {}",
-                state,
-                run,
+                t"the agent cannot start: {state} is a symbolic link, and systemd needs a directory there. Run: {run}"
             )
         ]
     state = config.state.directory
     user = _user_uid(AGENT_USER)
     if mount := find_missing_mount(state):
-        return [Message("the state directory cannot be used: {}", mount.problem)]
+        return [Message(t"the state directory cannot be used: {mount.problem}")]
     if (uid := saved_uid(state)) not in ("", config.head.uid):
         return [
             f"the uid has changed to {config.head.uid}{config.cite(HEAD_UID)}, but a head must keep its uid. Set "
@@ -163,7 +159,7 @@ def _find_state_problems(config: Config) -> list[Text]:
             if _owner_uid(path) not in (user, None):
                 place = path if config.files.root.is_relative_to(state) else state
                 run = command("chown", "-Rh", f"{AGENT_USER}:", place, root=True)
-                return [Message("the agent cannot use {}, which belongs to another user. Run: {}", path, run)]
+                return [Message(t"the agent cannot use {path}, which belongs to another user. Run: {run}")]
     return []
 
 
@@ -179,7 +175,7 @@ def _find_store_problems(config: Config, *, with_mode: bool = True) -> list[Text
     if problem := sandbox_problem(root):
         return [f"{problem}. Change [files] root"]
     if mount := find_missing_mount(root):
-        return [Message("the file store cannot be used: {}", mount.problem)]
+        return [Message(t"the file store cannot be used: {mount.problem}")]
     try:
         status = root.stat()
     except OSError as err:
@@ -189,21 +185,19 @@ def _find_store_problems(config: Config, *, with_mode: bool = True) -> list[Text
     user = find_user(AGENT_USER)
     groups = [status.st_gid] if status.st_gid else []  # The agent joins the store's group, unless that is root's.
     if user and os.geteuid() == 0 and (closed := closed_parent(root, user, *groups)):
-        return [Message("the agent cannot reach {}: {}", root, command("chmod", "o+x", closed, root=True))]
+        return [Message(t"the agent cannot reach {root}: {command('chmod', 'o+x', closed, root=True)}")]
     if user and status.st_uid == user.uid:
         return []
     if status.st_gid == 0:
         run = command("chgrp", AGENT_USER, root, root=True).then(command("chmod", "g+rwxs", root))
-        return [Message("the agent may not remove files of {}: {}", root, run)] if with_mode else []
+        return [Message(t"the agent may not remove files of {root}: {run}")] if with_mode else []
     is_applied = status.st_gid == read_store_group_id()  # Then `unit_groups` checks its name.
     if not status.st_mode & stat.S_IWOTH and not is_applied and find_group_name(status.st_gid) is None:
         cures = advise_on_unnamed_group(status.st_gid)
-        return [Message("the agent cannot get the group {} of {}, which has no name. {}", status.st_gid, root, cures)]
+        return [Message(t"the agent cannot get the group {status.st_gid} of {root}, which has no name. {cures}")]
     is_open = status.st_mode & stat.S_IWGRP and status.st_mode & stat.S_ISGID and not status.st_mode & stat.S_ISVTX
     if with_mode and not is_open:
-        return [
-            Message("the agent may not remove files of {}: {}", root, command("chmod", "g+rwxs,-t", root, root=True))
-        ]
+        return [Message(t"the agent may not remove files of {root}: {command('chmod', 'g+rwxs,-t', root, root=True)}")]
     return []
 
 

@@ -5,8 +5,6 @@ directory's number, it keeps the directory's members. The store's group is never
 other programs see.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -42,7 +40,7 @@ def make_admin_group_local() -> list[str]:
     done = subprocess.run(add.words, capture_output=True, text=True, errors="replace", check=False)
     added = lookups.read_local_groups().get(ADMIN_GROUP)
     if added is None:
-        raise CliError(Message("cannot add the group ({}) with `{}`", " ".join(done.stderr.split()), add))
+        raise CliError(Message(t"cannot add the group ({' '.join(done.stderr.split())}) with `{add}`"))
     return [f"Added the group {ADMIN_GROUP} to /etc/group, with the number {added}"]
 
 
@@ -63,7 +61,7 @@ def check_groups(*, with_admin_group: bool = True) -> list[Finding]:
 def describe_problems(*, with_admin_group: bool = True) -> list[Message]:
     """Return a line for each finding of `check_groups`."""
     findings = check_groups(with_admin_group=with_admin_group)
-    return [Message("{}: {}", finding.description, finding.advice) for finding in findings]
+    return [Message(t"{finding.description}: {finding.advice}") for finding in findings]
 
 
 def check_admin_group(local: Mapping[str, int], in_directory: int | None) -> list[Finding]:
@@ -72,15 +70,14 @@ def check_admin_group(local: Mapping[str, int], in_directory: int | None) -> lis
     if own is None:
         detail = f"the group {ADMIN_GROUP} is not in /etc/group, where the socket needs it at a boot"
         if in_directory is None:
+            make_group = command("systemd-sysusers", root=True).then(_RESTART)
             todo = Message(
-                "the look-up finds no such group. If it is in a directory service, start that, and run `{}`. "
-                "Otherwise run `{}`",
-                ctl("setup", root=True),
-                command("systemd-sysusers", root=True).then(_RESTART),
+                t"the look-up finds no such group. If it is in a directory service, start that, and run "
+                t"`{ctl('setup', root=True)}`. Otherwise run `{make_group}`"
             )
             return [warning(_CHECK, ADMIN_GROUP, detail, todo, cause=_NOT_LOCAL)]
         fix = _add_admin_group(in_directory).then(_RESTART)
-        return [warning(_CHECK, ADMIN_GROUP, detail, Message("`{}`", fix), cause=_NOT_LOCAL, command=fix)]
+        return [warning(_CHECK, ADMIN_GROUP, detail, Message(t"`{fix}`"), cause=_NOT_LOCAL, command=fix)]
     if in_directory in (None, own):
         return []
     detail = (
@@ -89,14 +86,12 @@ def check_admin_group(local: Mapping[str, int], in_directory: int | None) -> lis
     )
     if holder := next((name for name, gid in local.items() if gid == in_directory), None):
         todo = Message(
-            "the local group {} has {} too. Give the directory's group a number that no machine uses, then run `{}`",
-            holder,
-            in_directory,
-            ctl("doctor"),
+            t"the local group {holder} has {in_directory} too. Give the directory's group a number that no machine "
+            t"uses, then run `{ctl('doctor')}`"
         )
         return [warning(_CHECK, ADMIN_GROUP, detail, todo, cause="admin-group-differs")]
     fix = _renumber_admin_group(in_directory).then(_RESTART)
-    return [warning(_CHECK, ADMIN_GROUP, detail, Message("`{}`", fix), cause="admin-group-differs", command=fix)]
+    return [warning(_CHECK, ADMIN_GROUP, detail, Message(t"`{fix}`"), cause="admin-group-differs", command=fix)]
 
 
 def explain_failed_start(
@@ -116,7 +111,7 @@ def explain_failed_start(
     others = [finding for finding in of_groups if finding.cause != cause]
     for finding in of_groups:
         if finding.cause == cause:
-            detail = Message("{}: {}", failure, finding.description)
+            detail = Message(t"{failure}: {finding.description}")
             of_agent = reword(replace(of_agent, command=finding.command), detail=detail, todo=finding.advice)
     return [of_agent, *others]
 
@@ -124,7 +119,7 @@ def explain_failed_start(
 def advise_on_unnamed_group(gid: int) -> Message:
     """Return both cures for a store's group without a name. A directory that is down looks like a deleted group."""
     add = command("groupadd", "--gid", str(gid), "clusterware-store", root=True)
-    return Message("If it comes from a directory service, start that. If it was deleted, run: {}", add)
+    return Message(t"If it comes from a directory service, start that. If it was deleted, run: {add}")
 
 
 def _unnamed_store_group(gid: int) -> Finding:

@@ -1,11 +1,9 @@
 """The file store of --dev."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
+from typing import override
 
 from msgspec.structs import replace
-from typing_extensions import override
 
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import FileStat

@@ -1,16 +1,11 @@
 """A thread for one large file, so that a transfer delays neither the scan nor the database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from agent.base.disks.disks import DiskHangs, Disks
 from agent.base.threads import Threads
-
-T = TypeVar("T")
 
 
 class FileThread:
@@ -21,7 +16,7 @@ class FileThread:
         self._thread = Threads("transfer")
         self._is_used = False
 
-    def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Start `work` after all earlier work. This call, or its result, raises DiskHangs."""
         self._disks.store.require_answering()
         self._is_used = True

@@ -1,7 +1,5 @@
 """A file that arrives in the store, by an upload or from another head. It gets its name only when it is whole."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl
@@ -33,7 +31,7 @@ _FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _WRITEBACK_BYTES = 16 * BLOCK_BYTES
 """So much is written to the disk at once. One fsync of gigabytes would stall a database on the same disk."""
 _FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_MAKE_ROOM = Message("To see what takes the space: {}", ctl("files", "usage"))
+_MAKE_ROOM = Message(t"To see what takes the space: {ctl('files', 'usage')}")
 _ALLOCATION = threading.Lock()
 """Two files that arrive at once must not count on the same free space."""
 _PROMISED: dict[int, int] = {}
@@ -124,13 +122,13 @@ class IncomingFile:
             yield
         except NotMountedError as err:
             raise Unavailable(
-                Message("cannot write to the file store: {}", err.mount.problem), code="not-mounted"
+                Message(t"cannot write to the file store: {err.mount.problem}"), code="not-mounted"
             ) from err
         except OSError as err:
-            reason = Message("cannot write to the file store {}: {}", self._root, err.strerror)
+            reason = Message(t"cannot write to the file store {self._root}: {err.strerror}")
             if err.errno in _FULL_ERRORS:
-                raise NoSpace(Message("{}. {}", reason, _MAKE_ROOM)) from err
-            raise Unavailable(Message("{}. To see why: {}", reason, ctl("doctor"))) from err
+                raise NoSpace(Message(t"{reason}. {_MAKE_ROOM}")) from err
+            raise Unavailable(Message(t"{reason}. To see why: {ctl('doctor')}")) from err
 
     def _open(self, size: int | None) -> None:
         require_mounted(self._root)
@@ -168,14 +166,11 @@ class IncomingFile:
         disk = read_disk_usage(self._store.fd)  # XFS shows a project quota only for a directory.
         free, reserve = max(0, disk.free - promised), self._reserve.bytes_of(disk.size)
         if disk.size and needed > free - reserve:
+            need = format_bytes(needed) + (" more" if self._allocated else "")
             raise NoSpace(
                 Message(
-                    "the file does not fit: it needs {}, and {} has {} free, of which [files] reserve keeps {}. {}",
-                    format_bytes(needed) + (" more" if self._allocated else ""),
-                    self._root,
-                    format_bytes(free),
-                    format_bytes(reserve),
-                    _MAKE_ROOM,
+                    t"the file does not fit: it needs {need}, and {self._root} has {format_bytes(free)} free, of "
+                    t"which [files] reserve keeps {format_bytes(reserve)}. {_MAKE_ROOM}"
                 )
             )
 

@@ -3,8 +3,6 @@
 The kernel grants a write lease only if no process has the file open, mapped, loop-mounted or as swap space.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Recognizes the agent's own directories in the store, where a bind mount or a symbolic link may put them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Sequence
@@ -59,11 +57,8 @@ class OwnDirectories:
         if disk and disk is not self._disks.boot:  # The agent does not use a boot directory that has other files.
             raise Unavailable(
                 Message(
-                    "cannot scan the file store {}: it is also the agent's {} {}, whose files would count as unused. "
-                    "Give each a directory of its own",
-                    Path(store.path),
-                    disk.name,
-                    disk.directory,
+                    t"cannot scan the file store {Path(store.path)}: it is also the agent's {disk.name} "
+                    t"{disk.directory}, whose files would count as unused. Give each a directory of its own"
                 )
             )
 

@@ -4,8 +4,6 @@ An upload gets an ACL instead of the mode 0644, so it stays private when it is c
 The copy of a registered file gets none: the site has chosen who may read that file.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Set

@@ -1,7 +1,5 @@
 """Moves files without replacing others, also where RENAME_NOREPLACE does not exist, as on NFS. All block."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

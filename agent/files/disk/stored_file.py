@@ -1,7 +1,5 @@
 """Reads a regular file of the store. Clients choose `filename`, and a link may lead anywhere."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
@@ -42,7 +40,7 @@ class OpenFile:
         self._directories = directories
         self._thread = thread
 
-    async def blocks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
+    async def blocks(self, start: int, end: int) -> AsyncGenerator[bytes]:
         """Yield the bytes from `start` up to `end`, in blocks."""
         while start < end:
             block = await self._read(start, min(BLOCK_BYTES, end - start))
@@ -56,7 +54,7 @@ class OpenFile:
             pass
         return hasher.checksum
 
-    async def feed(self, hashers: Sequence[Hasher], *, from_disk: bool = False) -> AsyncGenerator[int, None]:
+    async def feed(self, hashers: Sequence[Hasher], *, from_disk: bool = False) -> AsyncGenerator[int]:
         """Hash the whole file, and yield the size of each block. With `from_disk`, it bypasses the page cache."""
 
         def update(block: bytes) -> None:
@@ -180,7 +178,7 @@ def _open_in(
             keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
         except PermissionError as err:
             problem = read_problem(store.full_path(path), status, store.group)
-            raise Unavailable(Message("{} {}", shown, problem), code="unreadable") from err
+            raise Unavailable(Message(t"{shown} {problem}"), code="unreadable") from err
     except OSError as err:
         if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
             raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err

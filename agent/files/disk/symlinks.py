@@ -1,7 +1,5 @@
 """Resolves the symbolic links of the file store."""
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath

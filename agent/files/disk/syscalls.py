@@ -1,7 +1,5 @@
 """System calls that Python does not have: renameat2, fallocate, statfs, statx, inode attributes and extents."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

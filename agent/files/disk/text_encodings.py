@@ -1,7 +1,5 @@
 """Tells text from binary data, and decodes it. Pure."""
 
-from __future__ import annotations
-
 import codecs
 import re
 

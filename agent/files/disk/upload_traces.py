@@ -4,8 +4,6 @@
 alone. A stored trace may have no owner.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The images and repositories that the fields of a boot configuration name. Pure, and light enough for cw-headctl."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

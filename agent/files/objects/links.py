@@ -1,7 +1,5 @@
 """Links between objects, above all from boot configurations to the images and repositories that they boot."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 

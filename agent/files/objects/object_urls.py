@@ -1,7 +1,5 @@
 """Parses the platform's URLs of objects: `[/api/v1]/KIND/KEY[/FILE]`. Pure, and light enough for cw-headctl."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

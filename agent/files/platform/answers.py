@@ -1,7 +1,5 @@
 """Parses the answers of the platform's REST API. Everything raises ValueError if an object may be missing."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

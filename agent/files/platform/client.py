@@ -5,8 +5,6 @@ reads each object that has no file in the list. It refuses an answer that may no
 missing object would count as unused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import ssl
@@ -105,17 +103,17 @@ class PlatformClient:
                     objects[kind] = await reader.read_kind(kind, collection)
                 except _READ_ERRORS as err:
                     why, todo = self._explain_error(err, kind, reader.url, token)
-                    reason = Message("cannot read the platform's {}: {}: {}. {}", collection, reader.url, why, todo)
+                    reason = Message(t"cannot read the platform's {collection}: {reader.url}: {why}. {todo}")
                     raise Unavailable(reason) from err
             return objects
 
     def _explain_error(self, err: Exception, kind: str, url: str, token: _Token) -> tuple[str, Text]:
         """Return why a request failed, and what to do."""
         files = self._live.config.files
-        new_token = Message("Run: {}", token_command(files.platform_token))
+        new_token = Message(t"Run: {token_command(files.platform_token)}")
         ca = f" --cacert {shlex.quote(str(files.platform_ca))}" if files.platform_ca else ""
         # The words of a Command cannot have a substitution.
-        retry = Message('Run: curl{} --oauth2-bearer "$({})" {}', ca, token.extraction, shlex.quote(url))
+        retry = Message(t'Run: curl{ca} --oauth2-bearer "$({token.extraction})" {shlex.quote(url)}')
         match err:
             case _HttpStatusError(status=401):
                 expires = _token_expiry(token.value)
@@ -246,7 +244,7 @@ def _tls_context(ca: Path | None) -> ssl.SSLContext:
         if ca is None:
             raise Unavailable(f"cannot read the system's CAs: {why}. Set [files] platform_ca") from err
         raise Unavailable(
-            Message("cannot read the platform's CA: {}: {}. Run: {}", ca, why, command("openssl", "x509", "-in", ca))
+            Message(t"cannot read the platform's CA: {ca}: {why}. Run: {command('openssl', 'x509', '-in', ca)}")
         ) from err
 
 
@@ -258,12 +256,12 @@ def _read_token(path: Path) -> _Token:
         token = find_token(content)
         return _Token(token, format_extraction(str(path), content, token))
     except (OSError, FormError) as err:
+        why = getattr(err, "strerror", None) or err
+        share_token = command("chgrp", "clusterware-agent", path, root=True).then(command("chmod", "0640", path))
         raise Unavailable(
             Message(
-                "cannot read the platform's token: {}: {}. Write the token to this file, then run: {}",
-                path,
-                getattr(err, "strerror", None) or err,
-                command("chgrp", "clusterware-agent", path, root=True).then(command("chmod", "0640", path)),
+                t"cannot read the platform's token: {path}: {why}. Write the token to this file, then run: "
+                t"{share_token}"
             )
         ) from None
 
@@ -272,5 +270,5 @@ def _token_expiry(token: str) -> datetime | None:
     """Return when a JWT expires, without a check of its signature. None if that is not readable."""
     try:
         return datetime.fromtimestamp(jwt.decode(token, options={"verify_signature": False})["exp"], UTC)
-    except (jwt.InvalidTokenError, LookupError, TypeError, ValueError, OverflowError, RecursionError, OSError):
+    except jwt.InvalidTokenError, LookupError, TypeError, ValueError, OverflowError, RecursionError, OSError:
         return None

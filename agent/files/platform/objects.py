@@ -3,19 +3,16 @@
 If an answer of the platform may be incomplete, all methods raise Unavailable. Then no file counts as unused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence, Set
 from functools import reduce
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 import msgspec
 import structlog
 from msgspec import Struct
 from msgspec.structs import replace
-from typing_extensions import override
 
 from agent.base.clock import Clock
 from agent.base.errors import Conflict, Unavailable
@@ -89,11 +86,8 @@ def references_unknown_reason(config: Config) -> Message | None:
     """Return why the configured sources do not know all references, and the ways out. None if they do."""
     if config.root_doubt:
         return Message(
-            "cannot tell whether {} is the file store: {}. Correct that, or set [files] root in {}. Then run: {}",
-            config.files.root,
-            config.root_doubt,
-            _CONFIG_FILE,
-            ctl("setup", root=True),
+            t"cannot tell whether {config.files.root} is the file store: {config.root_doubt}. Correct that, or set "
+            t"[files] root in {_CONFIG_FILE}. Then run: {ctl('setup', root=True)}"
         )
     if not config.needs_platform_url:
         return None
@@ -101,13 +95,10 @@ def references_unknown_reason(config: Config) -> Message | None:
     if config.store_doubt:
         store = f"may be the platform's file store, because {config.store_doubt} leaves this open"
     return Message(
-        "cannot tell which files are needed: {} {}, and the agent does not read the platform's objects. Set [files] "
-        "platform_url in {}. Or set [files] records_complete = yes if the agent's own records name every file that is "
-        "needed. Then run: {}",
-        config.files.root,
-        store,
-        _CONFIG_FILE,
-        systemctl("reload", "clusterware-head-agent"),
+        t"cannot tell which files are needed: {config.files.root} {store}, and the agent does not read the "
+        t"platform's objects. Set [files] platform_url in {_CONFIG_FILE}. Or set [files] records_complete = yes if "
+        t"the agent's own records name every file that is needed. Then run: "
+        t"{systemctl('reload', 'clusterware-head-agent')}"
     )
 
 
@@ -285,7 +276,6 @@ def _empty_kinds_message(kinds: Collection[str], counts: Mapping[str, int]) -> M
     found = " and ".join(f"none of its {COLLECTION_NAMES[kind]} ({counts[kind]})" for kind in kinds)
     commands = [ctl("files", "accept-empty", COLLECTION_NAMES[kind], root=True) for kind in kinds]
     return Message(
-        "cannot tell which files are needed: the platform says that {} refers to a file. If that is right, run: {}",
-        found,
-        reduce(Command.then, commands),
+        t"cannot tell which files are needed: the platform says that {found} refers to a file. If that is right, "
+        t"run: {reduce(Command.then, commands)}"
     )

@@ -1,7 +1,5 @@
 """The URLs on heads that boot configurations use, and those that only an overruled file can satisfy. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterator, Sequence, Set
 from typing import NamedTuple
 

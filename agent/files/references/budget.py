@@ -4,8 +4,6 @@ Each loop whose length depends on the store calls `checkpoint`, as SQLite's virt
 Like a sampling profiler, the budget charges what was spent since the last sample to the path that is being worked on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import mmap

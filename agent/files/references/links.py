@@ -1,7 +1,5 @@
 """The symbolic links of the store. A former target counts for a while, because nodes may still boot from it."""
 
-from __future__ import annotations
-
 import heapq
 import threading
 from collections.abc import Iterable, Mapping

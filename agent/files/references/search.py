@@ -1,7 +1,5 @@
 """The result of one search: the graph, and what the rules of a removal ask it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

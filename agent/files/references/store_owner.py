@@ -1,7 +1,5 @@
 """Decides whose store it is. `unused/ownership.py` has what follows for each file."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from agent.config import LiveConfig

@@ -3,8 +3,6 @@
 The agent cannot tell such a correction from the time that a head was off, so neither counts for the trash.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """Decides when files leave the trash permanently."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

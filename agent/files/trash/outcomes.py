@@ -1,7 +1,5 @@
 """What an operation on the trash did with each file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Deletes files from the trash permanently, after a last search for references to them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
@@ -19,7 +17,7 @@ from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 SelectSpares = Callable[[Collection[str]], Awaitable[set[str]]]
 """Returns those names in the trash that may repair a copy."""
 
-_SPARE = Message("it may repair a copy that is not known to be intact. Run: {}", ctl("files", "sync"))
+_SPARE = Message(t"it may repair a copy that is not known to be intact. Run: {ctl('files', 'sync')}")
 _BATCH_PAUSE = 0.005
 """Seconds. Each batch is announced in a line, and by default journald drops all beyond 10,000 in 30 s."""
 _FREEING_PAUSE = 2.0

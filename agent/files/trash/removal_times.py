@@ -5,8 +5,6 @@ clock that was not synchronized is doubtful: only the steady time counts for it.
 by a time that is certainly not too early.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace

@@ -7,8 +7,6 @@ or for a directory with an ACL, where chmod would only widen the mask. An ACL be
 unnoticed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from itertools import chain
@@ -135,7 +133,7 @@ class AccessAdviser:
         needs_force = await asyncio.to_thread(named.explain_suspicion, removable)
         sentences.append(f"Run it, and then repeat the removal{', which needs --force' if needs_force else ''}")
         grant, undo = await self._store.access_commands(tops)
-        return KeptFile.of(names[0], add_undo(Message("{}: {}", " ".join(sentences), grant), undo))
+        return KeptFile.of(names[0], add_undo(Message(t"{' '.join(sentences)}: {grant}"), undo))
 
 
 def _withdraw_read_commands(named: SearchResult, tops: Sequence[str]) -> set[str]:
@@ -202,7 +200,7 @@ def _describe_denied(
         if file.other_reason is None:
             named.failed.append(FailedRemoval(file.stat, reason))
         if file.is_unwritable and path not in folded:
-            refusal = Message("{}. Only root can remove it: that directory may have needed files", reason)
+            refusal = Message(t"{reason}. Only root can remove it: that directory may have needed files")
             parent = parent_of(path)
             owner = named.references.store_owner
             reason = warn_of_exposed(denial, file.remedy, safe[parent], owner) if parent in safe else refusal
@@ -259,10 +257,10 @@ def _refuse(top: str, keepers: _Keepers, denied: Collection[DeniedFile], *, over
     name = escape_non_utf8(top)
     example = min(keepers)
     cause = f"{escape_non_utf8(example)} {keepers[example]}"
-    text = Message("Do not open {} to the agent: {}, and the store's group could then replace it.", name, cause)
+    text = Message(t"Do not open {name} to the agent: {cause}, and the store's group could then replace it.")
     if not subtrees:
-        return [KeptFile.of(name, Message("{} No directory below it is known to be wholly unused.", text))]
+        return [KeptFile.of(name, Message(t"{text} No directory below it is known to be wholly unused."))]
     sizes = join_some([f"{tree.directory} ({format_bytes(tree.bytes)})" for tree in subtrees], _MAX_SUBTREES)
     options = ("--overrule", "--dry-run") if overrule else ("--recursive",)
     removal = ctl("files", "rm", *options, *operands(subtrees[0].directory))
-    return [KeptFile.of(name, Message("{} Wholly unused: {}. To remove the largest: {}", text, sizes, removal))]
+    return [KeptFile.of(name, Message(t"{text} Wholly unused: {sizes}. To remove the largest: {removal}"))]

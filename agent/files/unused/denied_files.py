@@ -1,7 +1,5 @@
 """The files that a permission protects, and the trees in which they are."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Iterable, Sequence
 from posixpath import commonpath

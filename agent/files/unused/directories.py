@@ -1,7 +1,5 @@
 """Relates files to the directories above them. No symbolic link is followed. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator
 

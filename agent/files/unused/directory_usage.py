@@ -1,7 +1,5 @@
 """Measures the entries of a directory like du(1), and divides them as the search for unused files does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
@@ -50,7 +48,7 @@ class DirectoryMeter:
             result = await self._search(top)
         if top and not await self._store.stat_files([top]):
             listing = ctl("files", "usage", ".")
-            reason = Message("the file store has no {}. To list what it has: {}", escape_non_utf8(name), listing)
+            reason = Message(t"the file store has no {escape_non_utf8(name)}. To list what it has: {listing}")
             raise NotFound(reason, code="no-file")
         image_files = await find_image_files(result.references)
         return await self._references.guard.run(partial(self._add_up, top, result, image_files))

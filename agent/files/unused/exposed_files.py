@@ -1,7 +1,5 @@
 """Says which other files lose their protection when a directory is opened for the sake of one file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container, Sequence
 from contextlib import suppress
@@ -39,13 +37,13 @@ def warn_of_exposed(denial: Denial, remedy: Text, exposed: Sequence[str] | None,
             "there. First add needed ones to [files] keep"
         )
     if denial.undo is None:
-        return Message("{}. {}", remedy, warning)
-    return add_undo(Message("{}. {}. Run: {}", denial.text, warning, Message.of(remedy).commands[0]), denial.undo)
+        return Message(t"{remedy}. {warning}")
+    return add_undo(Message(t"{denial.text}. {warning}. Run: {Message.of(remedy).commands[0]}"), denial.undo)
 
 
 def add_undo(advice: Text, undo: Command) -> Message:
     """Continue advice that ends with the command which opens a directory."""
-    return Message("{}. When you are done, close it again: {}", advice, undo)
+    return Message(t"{advice}. When you are done, close it again: {undo}")
 
 
 def _name_others(exposed: Sequence[str] | None) -> str:

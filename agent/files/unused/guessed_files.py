@@ -1,7 +1,5 @@
 """Describes the files that only guesses keep: each with its reason, and in groups by guess."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set

@@ -1,7 +1,5 @@
 """Keeps the files whose names may hide a reference to them from the search. Pure."""
 
-from __future__ import annotations
-
 import locale
 import sys
 
@@ -15,7 +13,7 @@ def explain_encoding(filename: str, search: ReferenceSearch) -> str | None:
 
     A symbolic link gives its name to its target. The disk may have names in both, so it would not help to force UTF-8.
     """
-    encoding = locale.getencoding()  # Since Python 3.15, that of the file system is UTF-8 in any locale.
+    encoding = locale.getencoding()  # That of the file system is UTF-8 in any locale.
     if encoding == _C_LOCALE_ENCODING:  # It says nothing about the names on the disk.
         encoding = sys.getfilesystemencoding()
     if encoding.lower() == "utf-8" or all(name.isascii() for name in search.graph.index.aliases_of(filename)):

@@ -1,7 +1,5 @@
 """The file store's part of a database clean: unfinished uploads, expired trash and missing files."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence, Set
 

@@ -1,7 +1,5 @@
 """Finds the files that look like an object's missing file under another name. `UntracedFiles` has the rule."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from agent.base.text.advice import Text

@@ -3,8 +3,6 @@
 No search can prove that a file of the site is unused: DHCP, firmware or any script may name it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -44,10 +42,10 @@ class OwnersUnknown(Unavailable):
     """The file with the known files cannot be read. `problem` follows its path, and `remedy` "To fix that,"."""
 
     def __init__(self, path: Path, problem: Message, remedy: Message) -> None:
-        self.effect = Message("{}, so the agent cannot tell its own files from those of the site", problem)
+        self.effect = Message(t"{problem}, so the agent cannot tell its own files from those of the site")
         self.remedy = remedy
-        self.blocker = KeptFile.of(str(path), Message("{}. To fix that, {}", self.effect, remedy))
-        super().__init__(Message("{} {}", path, self.blocker.message))
+        self.blocker = KeptFile.of(str(path), Message(t"{self.effect}. To fix that, {remedy}"))
+        super().__init__(Message(t"{path} {self.blocker.message}"))
 
 
 ListKnownFiles = Callable[[], Awaitable[Mapping[str, KnownFile]]]

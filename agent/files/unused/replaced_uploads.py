@@ -4,8 +4,6 @@ Routine work leaves such files behind, so they say nothing about whether the dat
 upload tells its object only roughly, and its age decides: a database that knows a newer upload is not stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The totals of all searches for unused files, and the counts of the last one."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Adds up the files below a directory by its entries, and by what keeps them. Pure."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable
 from itertools import chain

@@ -1,7 +1,5 @@
 """Removes what an upload has left in the store: after a kill, or if its record could not be written."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ The time of the file is not enough: an object can get an older file back, or two
 would then keep what it has. So a path gets a later date whenever it leads to another file than at the last request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The routes that upload, download and describe the files of objects, and the one that finds a file in the store."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -255,7 +253,7 @@ async def find_in_store(
         if err.code != "unreadable" or not live.config.boot_directory:
             raise
         fix = command("chmod", "a+r", path, root=True)
-        reason = Message("{} is not readable for the agent and the web server. Run: {}", filename, fix)
+        reason = Message(t"{filename} is not readable for the agent and the web server. Run: {fix}")
         raise Unavailable(reason, code=err.code) from err
 
 

@@ -1,7 +1,5 @@
 """Stores uploaded files under new names, and then writes the record. Until then the old content is used."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The words of audit lines that several routes of images, boot configurations and repositories share."""
 
-from __future__ import annotations
-
 from agent.images.validation.change_reporter import CHANGES
 from agent.records.record_schema import RecordSchema
 from agent.web.request.audit import Audit

@@ -1,7 +1,5 @@
 """The record collections of the objects, with the further writes that go into the commit of each change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from datetime import UTC, datetime

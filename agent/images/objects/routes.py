@@ -1,7 +1,5 @@
 """Images, boot configurations and repositories: the same seven routes for each kind."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace as replace_fields
 from functools import partial
@@ -168,8 +166,8 @@ async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig,
     except NotFound as err:
         if not _has_platform(live):
             raise
-        advice = Message("For an object of the platform, use its command: {}", help_command(PLATFORM_COMMANDS[kind]))
-        raise NotFound(Message("{} in the agent's records. {}", err, advice), code=err.code) from err
+        advice = Message(t"For an object of the platform, use its command: {help_command(PLATFORM_COMMANDS[kind])}")
+        raise NotFound(Message(t"{err} in the agent's records. {advice}"), code=err.code) from err
 
 
 def routes(

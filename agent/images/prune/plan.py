@@ -1,7 +1,5 @@
 """Decides which unused images a prune deletes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from agent.base.api.wire import steps_of

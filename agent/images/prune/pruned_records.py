@@ -1,7 +1,5 @@
 """The records that each prune has deleted, in one file for each prune. Methods block, and raise OSError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -71,7 +69,7 @@ class PrunedRecords:
         try:
             return msgspec.json.decode(self._path(prune).read_bytes(), type=list[PrunedImage])
         except JSON_ERRORS as err:
-            raise Unavailable(Message("cannot read {}: {}", self._path(prune), err)) from err
+            raise Unavailable(Message(t"cannot read {self._path(prune)}: {err}")) from err
 
     def _list(self) -> list[str]:
         """Return the ids of the prunes, the oldest first."""

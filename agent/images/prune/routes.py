@@ -1,7 +1,5 @@
 """The routes of a prune and of its undo, and the one that a pruning head calls on the others."""
 
-from __future__ import annotations
-
 from agent.config.values import duration
 from agent.images.prune.pruner import Pruner
 from agent.images.wire import (

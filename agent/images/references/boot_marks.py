@@ -1,10 +1,8 @@
 """Records that a boot configuration has used an image. Without that, a prune leaves a registered one.
 
-A boot mark is a record of `Kind.RELEASE` in the form of a mark without a name, which a head of 0.16.0 leaves
-alone. It has the uid of its image, and stays as long as that.
+A boot mark is a record of `Kind.RELEASE` in the form of a mark without a name. It has the uid of its image, and
+stays as long as that.
 """
-
-from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The fields in which an object names an image: the links of a boot configuration, and `parent`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.forms import normalize_uid

@@ -3,8 +3,6 @@
 A key is the part of such a URL that has the uid or the name of the image.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property

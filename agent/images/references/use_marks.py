@@ -4,8 +4,6 @@ The commit that ends a use also writes a mark. It is a record of `Kind.RELEASE` 
 Each uid or name of an image has at most one mark, which stays as long as the image.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds a file that no object names any more: in the store, in the trash, or on another head."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lists the files and images that rollbacks need, so that a plan can say what it costs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -27,7 +25,7 @@ async def list_rollback_needs(records: RecordStore) -> list[RollbackNeed]:
         async with asyncio.timeout(_TIMEOUT):
             for bootconfig in await records.list_records(Kind.BOOTCONFIG):
                 needs += _iter_needs(bootconfig, await read_point(records, bootconfig.uid))
-    except (Unavailable, TimeoutError):
+    except Unavailable, TimeoutError:
         return []
     return sorted(needs, key=lambda need: need.name)
 

@@ -4,8 +4,6 @@ A point is a record of `Kind.RELEASE` in the form of a mark without a name, so i
 file.
 """
 
-from __future__ import annotations
-
 import hashlib
 from datetime import datetime
 from typing import Any

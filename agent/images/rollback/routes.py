@@ -1,7 +1,5 @@
 """The route of the rollback, and the one with which another head looks for a former file."""
 
-from __future__ import annotations
-
 from agent.base.errors import InvalidValue
 from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.service import RollbackService

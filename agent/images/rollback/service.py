@@ -1,7 +1,5 @@
 """Gives a boot configuration the kernel, the initramfs, the image and the command line from before its last change."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -88,7 +86,7 @@ class RollbackService:
     async def _read_point(self, bootconfig: Record) -> RollbackPoint:
         if bootconfig.body.get("frozen"):
             unfreeze = ctl("bootconfigs", "set", "--no-frozen", *operands(label(bootconfig)))
-            raise _refuse(bootconfig, Message("it is frozen. To allow changes: {}", unfreeze), "frozen")
+            raise _refuse(bootconfig, Message(t"it is frozen. To allow changes: {unfreeze}"), "frozen")
         point = await read_point(self._store, bootconfig.uid)
         if point is None:
             raise _refuse(bootconfig, "no change of its kernel, initramfs, image or cmdline is recorded", "no-rollback")
@@ -139,4 +137,4 @@ def _is_same_content(former: dict[str, Any], present: dict[str, Any]) -> bool:
 
 
 def _refuse(bootconfig: Record, reason: Text, code: str) -> Conflict:
-    return Conflict(Message("cannot roll back boot configuration {}: {}", label(bootconfig), reason), code=code)
+    return Conflict(Message(t"cannot roll back boot configuration {label(bootconfig)}: {reason}"), code=code)

@@ -1,7 +1,5 @@
 """The routes that list the images with their usage."""
 
-from __future__ import annotations
-
 import asyncio
 
 from agent.images.usage.service import UsageService

@@ -1,7 +1,5 @@
 """Reports what uses each image, and what the deletion of an unused one would free."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The routes that show what occupies the store's disk."""
 
-from __future__ import annotations
-
 from agent.base.disks.disks import Disks
 from agent.config import LiveConfig
 from agent.files.typed_names import resolve_typed_directory

@@ -1,7 +1,5 @@
 """Measures what occupies the store's disk."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Collection
@@ -74,7 +72,7 @@ class StoreUsageMeter:
     async def report(self) -> tuple[StoreUsage, StoreUsageMeta]:
         """Scan the store, and return its shares with the API's `meta`. Raises Unavailable."""
         result = await self._files.find_unused()
-        meta = StoreUsageMeta(has_entries=True)
+        meta = StoreUsageMeta()
         if result.caveats:
             meta["caveats"] = result.caveats
         return await self.measure(result), meta

@@ -1,7 +1,5 @@
 """The rule that decides whether an image is unused. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from agent.files.objects.links import StoredObject, Target, targets_of

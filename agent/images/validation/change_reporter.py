@@ -1,7 +1,5 @@
 """Collects the warnings about a committed change, for the `meta` of its response."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -74,7 +72,7 @@ class ChangeReporter:
                         warnings += await self._check_header(root, role)
         except Unavailable as err:
             # The change is committed. An error response would tell the client that it is not.
-            failure = Message("the agent could not check what this change breaks: {}", err)
+            failure = Message(t"the agent could not check what this change breaks: {err}")
             warnings.append(str(failure))
             if failure.commands:
                 return {"warnings": warnings, "warning_steps": {str(failure): failure.steps}}
@@ -95,7 +93,7 @@ class ChangeReporter:
         """Return warnings if the file is of the wrong kind for its field, or is truncated."""
         try:
             start, size = await read_start(self._disks, root, role.filename)
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             return []  # Such a file has a warning or a finding of its own.
         header = FileHeader.parse(start)
         warnings: list[str] = []

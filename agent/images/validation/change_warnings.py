@@ -3,8 +3,6 @@
 Every way to write an object takes its warnings from here.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import defaultdict

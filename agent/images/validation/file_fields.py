@@ -1,7 +1,5 @@
 """The fields of an object that name a file, and the file names that they accept. Pure."""
 
-from __future__ import annotations
-
 FILE_FIELDS = ("content", "kernel", "initramfs", "iso")
 MAX_FILENAME_BYTES = 4095
 

@@ -1,7 +1,5 @@
 """Finds files whose content plainly does not fit their field, such as an initramfs that was given as the kernel."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The rules for a registration: a change that gives an object a file which is already in the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
@@ -59,7 +57,7 @@ class RegistrationChecker:
         try:
             check_filename(file["filename"])
             stamp = await self._copies.stat(file["filename"])
-        except (ValueError, Unavailable):  # The schema refuses the name, or this head has no usable store.
+        except ValueError, Unavailable:  # The schema refuses the name, or this head has no usable store.
             return None
         if stamp is None or file.get("size") not in (None, stamp.size):
             return None
@@ -120,7 +118,7 @@ class RegistrationChecker:
             return f"{problem}. Repair it from another head."
         sync = ctl("files", "sync", *operands(filename))
         advice += ". Or register it on a head with a good copy, and then run here"
-        raise Conflict(Message("{}. {}: {}", problem, advice, sync), code="damaged")
+        raise Conflict(Message(t"{problem}. {advice}: {sync}"), code="damaged")
 
     async def _compare_with_others(
         self, filename: str, given: Checksum | None, before: Record | None, field: str

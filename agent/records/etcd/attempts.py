@@ -3,20 +3,16 @@
 A member that hangs and one that waits for a slow disk look alike. So a late attempt stays open beside the next one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import RetryElsewhere
 from agent.tls.client_errors import describe_error
 
-A = TypeVar("A")
 
-
-class Attempts(Generic[A]):
+class Attempts[A]:
     """The attempts of one request. `send` asks the member at a URL. Several members may execute the request."""
 
     def __init__(self, endpoints: Endpoints, send: Callable[[str], Coroutine[Any, Any, A]]) -> None:

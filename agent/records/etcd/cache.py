@@ -1,7 +1,5 @@
 """The cache of all records in memory. It holds the records of one revision, and the watch keeps it up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from itertools import chain
@@ -88,11 +86,8 @@ class Cache:
             key = min(self.damaged_keys)
             raise Unavailable(
                 Message(
-                    "cannot use the database: {} {} in etcd is not what this agent wrote. Use `database restore`. To "
-                    "list the backups: {}",
-                    key.kind,
-                    key[1],
-                    ctl("database", "backups"),
+                    t"cannot use the database: {key.kind} {key[1]} in etcd is not what this agent wrote. Use "
+                    t"`database restore`. To list the backups: {ctl('database', 'backups')}"
                 ),
                 code="database-damaged",
             )

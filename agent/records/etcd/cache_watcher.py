@@ -1,7 +1,5 @@
 """Keeps the cache up to date: reads a snapshot of all keys, and then watches their changes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -71,7 +69,7 @@ class CacheWatcher:
                     await self._load_snapshot()
                     outage.end()
                 await self._watch()
-            except (Compacted, _SnapshotRequired):
+            except Compacted, _SnapshotRequired:
                 self.can_resume = False
             except NoQuorum:
                 # The records from a join have no revision, and one member may have older ones, without this head.

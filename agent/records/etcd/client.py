@@ -1,14 +1,12 @@
 """A client for etcd's v3 JSON gateway: short attempts, and another member if one does not answer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from io import BytesIO
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import msgspec
@@ -66,8 +64,6 @@ _ACTIVE_PEER = re.compile(rb'\netcd_network_active_peers\{[^}]*Remote="([0-9a-f]
 _REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
 """clientv3's WithRequireLeader: a member without a leader refuses at once. etcd logs each request that times out."""
 
-A = TypeVar("A", bound=EtcdResponse)
-
 
 def first_client_url(member: ListedMember) -> str | None:
     """Return the URL that a member advertises. None if it has never run."""
@@ -114,7 +110,7 @@ class EtcdClient:
 
     # --- Any member ---
 
-    async def call(
+    async def call[A: EtcdResponse](
         self,
         path: str,
         body: RequestBody,
@@ -175,7 +171,7 @@ class EtcdClient:
 
     # --- One member ---
 
-    async def call_member(
+    async def call_member[A: EtcdResponse](
         self, url: str, path: str, body: RequestBody, kind: type[A], *, seconds: float = ATTEMPT_TIMEOUT
     ) -> A:
         """Ask the member at `url` once. Raises RetryElsewhere if it fails, other errors if etcd refuses."""
@@ -255,10 +251,10 @@ class EtcdClient:
                         return
                     await asyncio.sleep(RETRY_DELAY)
         except TimeoutError:
+            waited = f"{seconds:g}"
             reason = Message(
-                "the new etcd member is not ready after {} s: see `{}`",
-                f"{seconds:g}",
-                command("journalctl", "-u", ETCD_UNIT, root=True),
+                t"the new etcd member is not ready after {waited} s: see "
+                t"`{command('journalctl', '-u', ETCD_UNIT, root=True)}`"
             )
             raise Unavailable(reason, code="not-ready") from None
 
@@ -331,7 +327,6 @@ class EtcdClient:
         """The HTTP session. Its connections are kept between requests."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                # Not `enable_cleanup_closed`: Python 3.11.2 cannot abort a TLS connection that was closed twice.
                 connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEPALIVE_TIMEOUT),
                 timeout=aiohttp.ClientTimeout(),
                 cookie_jar=aiohttp.DummyCookieJar(),
@@ -347,8 +342,6 @@ def _is_read_through_leader(path: str, body: RequestBody) -> bool:
 def no_quorum_reason(reason: Text) -> Message:
     """Return the message for people: the last failure, and what to do."""
     return Message(
-        "cannot reach a quorum of the etcd members ({}). The agent continues when they are back. To "
-        "see why, and what to do if they will not come back, run `{}`",
-        reason,
-        ctl("doctor"),
+        t"cannot reach a quorum of the etcd members ({reason}). The agent continues when they are back. To see "
+        t"why, and what to do if they will not come back, run `{ctl('doctor')}`"
     )

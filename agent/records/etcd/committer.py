@@ -6,8 +6,6 @@ only once, however often it is sent, and the key's value names the last commit. 
 transaction writes nothing: with a slow disk it would otherwise make the next transaction fail, again and again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence
@@ -71,7 +69,7 @@ class Committer:
             for _ in range(_MAX_ATTEMPTS):
                 try:
                     compares, operations = build_transaction(self._cache, self._layout, changes)
-                except (Conflict, PreconditionFailed, NotFound, ContentTooLarge):
+                except Conflict, PreconditionFailed, NotFound, ContentTooLarge:
                     if is_confirmed:
                         raise
                     await self._quorum_check.confirm()  # The cache may be moments behind.
@@ -155,5 +153,5 @@ class Committer:
 
 def outcome_unknown(refusal: AgentError) -> AgentError:
     """Return the same error, with the remark that the change may have been made."""
-    reason = Message("{}. It is not known whether the change was made: read the record to check", refusal)
+    reason = Message(t"{refusal}. It is not known whether the change was made: read the record to check")
     return type(refusal)(reason, code=refusal.code)

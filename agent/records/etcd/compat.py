@@ -1,7 +1,5 @@
 """Records that the first release wrote to etcd. Their references have only the fields `filename`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

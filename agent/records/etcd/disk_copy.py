@@ -1,7 +1,5 @@
 """The copy of all records on this head's disk. The agent uses it if it starts without a quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -154,9 +152,9 @@ class DiskCopy:
                 backup=name,
                 todo=Worded(
                     Message(
-                        "only if heads or etcd were restored from snapshots, and this head had the right records, "
-                        "and later changes may be discarded, run here: {}",
-                        ctl("database", "restore", name, root=True),
+                        t"only if heads or etcd were restored from snapshots, and this head had the right records, "
+                        t"and later changes may be discarded, run here: "
+                        t"{ctl('database', 'restore', name, root=True)}"
                     )
                 ),
             )

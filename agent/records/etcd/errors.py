@@ -1,7 +1,5 @@
 """The errors of the etcd adapter, and how etcd's error responses become these."""
 
-from __future__ import annotations
-
 import msgspec
 
 from agent.base.api.json_codec import JSON_ERRORS

@@ -4,8 +4,6 @@ The new records are written as a new generation, and then one transaction makes 
 interrupted, all heads have the old records or all have the new ones. The next restore removes the remains.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any

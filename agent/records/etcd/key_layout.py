@@ -9,8 +9,6 @@
 A restore writes all records into a new generation, and then one write to `current` makes it the one in use.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, NamedTuple
 
 import msgspec

@@ -6,8 +6,6 @@ discards such an entry. And if the entry changes the voters, the member starts w
 one that does not return. The next entry takes the commit index to the disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Checks and cleans etcd itself: alarms, differences between members, old revisions, free space in files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -164,6 +162,6 @@ def describe_alarm(alarm: Alarm, names: dict[int, str]) -> Text:
     name = names.get(alarm.member, f"{alarm.member:x}")
     if alarm.alarm == NOSPACE:
         return Message(
-            "etcd has reached its quota at member {} and refuses writes. Run: {}", name, ctl("database", "clean")
+            t"etcd has reached its quota at member {name} and refuses writes. Run: {ctl('database', 'clean')}"
         )
     return f"etcd has raised the alarm {alarm.alarm} for member {name}: replace that member (leave and join again)"

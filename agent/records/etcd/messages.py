@@ -4,8 +4,6 @@ The gateway sends 64-bit numbers as strings and bytes as base64, and leaves out 
 https://etcd.io/docs/v3.4/dev-guide/api_grpc_gateway
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct, field

@@ -7,8 +7,6 @@ A voter can also apply every entry while its own messages are lost, as when a fi
 port. It adds nothing to a quorum either. Only a read through it shows this, because for that it must ask the leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Container, Iterable, Mapping, Sequence

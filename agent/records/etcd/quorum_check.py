@@ -1,7 +1,5 @@
 """Asks a quorum periodically whether the cache is up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """The record store of a cluster: reads come from a cache in memory, commits go to etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The TLS contexts for requests to etcd."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime

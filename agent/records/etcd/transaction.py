@@ -1,7 +1,5 @@
 """Builds the etcd transaction for a commit: the keys that must be unchanged, and the writes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

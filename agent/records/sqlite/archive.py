@@ -3,8 +3,6 @@
 Every function blocks: call it in a thread.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -109,7 +107,7 @@ def read(path: Path) -> Archive:
             return Archive(revision, list(_read_records(copy)))
     except (DatabaseDamaged, ValueError, *JSON_ERRORS) as err:
         why = err.why if isinstance(err, DatabaseDamaged) else "a record in it is damaged"
-        raise InvalidValue(Message("cannot read this backup: {}", why)) from err
+        raise InvalidValue(Message(t"cannot read this backup: {why}")) from err
     except sqlite3.Error as err:
         raise Unavailable("cannot read this backup: memory ran out") from err
     except OSError as err:
@@ -125,7 +123,7 @@ def is_valid(path: Path) -> bool:
     """Return whether a backup can be restored."""
     try:
         read(path)
-    except (InvalidValue, Unavailable):
+    except InvalidValue, Unavailable:
         return False
     return True
 

@@ -4,8 +4,6 @@ The word changes nothing in how the rows are stored, so it can be removed from t
 (https://sqlite.org/stricttables.html, section 5). Every function blocks: call it in a thread.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """SQLite database files: connect, copy, replace. Every function blocks: call it in a thread."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

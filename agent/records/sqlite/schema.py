@@ -3,8 +3,6 @@
 All statements must work with SQLite 3.34, which has neither STRICT nor RETURNING, and may be built without JSON.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 
@@ -96,11 +94,8 @@ def check_header(connection: sqlite3.Connection) -> None:
     if not 1 <= version <= known:
         raise DatabaseDamaged.because(
             Message(
-                "its schema is version {} and this agent knows 1 to {}; install the agent "
-                "that wrote it, or restore the backup that it made first: `{}`",
-                version,
-                known,
-                ctl("database", "backups"),
+                t"its schema is version {version} and this agent knows 1 to {known}; install the agent that wrote "
+                t"it, or restore the backup that it made first: `{ctl('database', 'backups')}`"
             )
         )
 

@@ -1,7 +1,5 @@
 """SQLite's and the filesystem's errors as the agent's own errors."""
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 
@@ -19,7 +17,7 @@ class DatabaseDamaged(Unavailable):
     @classmethod
     def because(cls, why: Text, action: str = "use") -> DatabaseDamaged:
         """Return the error for a fault. `action` completes "cannot ... the database"."""
-        error = cls(Message("cannot {} the database: {}", action, why))
+        error = cls(Message(t"cannot {action} the database: {why}"))
         error.why = why
         return error
 

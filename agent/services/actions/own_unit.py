@@ -1,7 +1,5 @@
 """Actions on the agent's own unit. They run after the answer, since a restart ends the connection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog
@@ -24,11 +22,11 @@ async def require_valid_config(disks: Disks, check_config: Callable[[], object])
         await disks.store.attempt("check the configuration", check_config)  # It looks at the store.
     except ConfigError as err:
         log.error("Configuration refused", reason=str(err), todo="fix the file, then repeat the request")
+        check = command("clusterware-head-agent", "--check-config", root=True)
         raise Conflict(
             Message(
-                "{} could not start again, because its configuration is wrong. Nothing was done. Run on that head: {}",
-                short_name(OWN_UNIT),
-                command("clusterware-head-agent", "--check-config", root=True),
+                t"{short_name(OWN_UNIT)} could not start again, because its configuration is wrong. Nothing was "
+                t"done. Run on that head: {check}"
             ),
             code="configuration",
         ) from err

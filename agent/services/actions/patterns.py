@@ -1,7 +1,5 @@
 """Which services a pattern leaves out of an action. Pure. cw-headctl imports this module for its plans."""
 
-from __future__ import annotations
-
 from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
 
 OWN_UNITS = (SERVICE_UNIT, ETCD_UNIT)

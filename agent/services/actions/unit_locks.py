@@ -1,7 +1,5 @@
 """Decides when a request may act on a unit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Decides whether a service fails its health check. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from agent.config import CheckConfig

@@ -1,7 +1,5 @@
 """Runs the configured health checks, each in its own task."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace

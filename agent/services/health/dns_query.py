@@ -1,7 +1,5 @@
 """The messages of a health check by DNS. This module is imported at the first such check."""
 
-from __future__ import annotations
-
 import dns.exception
 import dns.flags
 import dns.message

@@ -1,17 +1,15 @@
 """Connects to services for their health checks, over TCP, HTTP, HTTPS or UDP."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
 from collections.abc import Sequence
 from pathlib import Path
+from typing import override
 from urllib.parse import urlsplit
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
-from typing_extensions import override
 
 from agent import __version__
 from agent.base.disks.disks import Disks

@@ -4,8 +4,6 @@ dnspython makes and reads the messages of DNS. The common clients for the others
 cancelled, and ntplib takes any packet for its answer. A check needs only a few fixed fields of these protocols.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -13,7 +11,7 @@ import secrets
 import socket
 from collections.abc import Callable, Sequence
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import SplitResult
 
 from aiohttp.abc import ResolveResult
@@ -22,7 +20,6 @@ from agent.base.jobs.observed_time import observed_timeout
 from agent.config.check_targets import dns_question, tftp_file
 from agent.services.health.check_state import ProbeResult
 
-T = TypeVar("T")
 Address = tuple[Any, ...]
 
 MAX_TFTP_BYTES = 4 * 1024 * 1024
@@ -64,7 +61,7 @@ async def probe_udp(url: SplitResult, addresses: Sequence[ResolveResult], timeou
     raise next((err for err in errors if isinstance(err, TimeoutError)), errors[0])
 
 
-async def _exchange(
+async def _exchange[T](
     sock: socket.socket, server: Address, packet: bytes, read: Callable[[bytes], T | None]
 ) -> tuple[T, Address]:
     """Send a packet again and again, until `read` accepts an answer. Return its result, and the sender."""

@@ -1,7 +1,5 @@
 """Separates a daemon's lines from those of commands that it has outlived, such as ExecStartPre=. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import dropwhile
 

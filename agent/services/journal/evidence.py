@@ -1,7 +1,5 @@
 """Rates each line of a program: how strong is the evidence that it reports an error? Pure."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

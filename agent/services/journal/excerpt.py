@@ -16,8 +16,6 @@ for these failures, so expect less for other daemons. Of the healthy starts of 2
 errors: it calls a missing PMIx library one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, pairwise

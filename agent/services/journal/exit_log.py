@@ -1,7 +1,5 @@
 """Logs why a service has failed or has exited by itself, whoever restarts it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

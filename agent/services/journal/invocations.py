@@ -1,7 +1,5 @@
 """Splits the journal entries of a unit into its runs, which systemd calls invocations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile

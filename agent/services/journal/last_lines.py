@@ -1,7 +1,5 @@
 """The last lines that a program wrote before it failed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
@@ -102,7 +100,7 @@ class LastLines:
         try:
             async with asyncio.timeout(_READ_TIMEOUT), self._slots:
                 entries = await read_entries([name], _READ_LINES, user_units=self._user_units)
-        except (AgentError, TimeoutError):
+        except AgentError, TimeoutError:
             return None
         return await asyncio.to_thread(select_errors, entries, since)
 

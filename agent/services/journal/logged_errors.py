@@ -1,7 +1,5 @@
 """Selects the errors of a daemon that keeps running, as after a reload that it has rejected. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,10 +1,8 @@
 """The advice for a failure that the journal does not explain. cw-headctl imports this module."""
 
-from __future__ import annotations
-
 from agent.base.text.advice import Message
 
-NO_CAUSE = Message("the journal shows no clear cause, but the daemon may have its own log file")
+NO_CAUSE = Message(t"the journal shows no clear cause, but the daemon may have its own log file")
 
 
 def advise_log_file(advice: Message, reading: Message) -> Message:
@@ -12,4 +10,4 @@ def advise_log_file(advice: Message, reading: Message) -> Message:
     length = len(reading.parts)
     if advice.parts[:length] != reading.parts:
         return advice
-    return Message("{}. Look there{}", NO_CAUSE, Message.of(*advice.parts[length:]))
+    return Message(t"{NO_CAUSE}. Look there{Message.of(*advice.parts[length:])}")

@@ -1,7 +1,5 @@
 """Runs journalctl, and parses its entries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -60,9 +58,8 @@ async def check_readable(*, user_units: bool) -> None:
     if not await JOURNAL_READER.run(can_read_journal, user_units=user_units):
         raise Unavailable(
             Message(
-                "there is no journal that the agent may read. Run there as root: `{}`. {}",
-                Command(("journalctl", "-n", "5"), root=True),
-                CLOSED_DIRECTORY,
+                t"there is no journal that the agent may read. Run there as root: "
+                t"`{Command(('journalctl', '-n', '5'), root=True)}`. {CLOSED_DIRECTORY}"
             )
         )
 

@@ -1,7 +1,5 @@
 """The journal of services as Server-Sent Events, for callers who cannot read it themselves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

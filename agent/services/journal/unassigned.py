@@ -1,7 +1,5 @@
 """Finds the syslog messages of a run that journald could not assign to a unit, because their process was gone. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Detects services that systemd restarts again and again (Restart= without a start limit)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agent.base.clock import Clock

@@ -1,7 +1,5 @@
 """Finds services that are down only because a required unit was down. systemd does not start them again."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import structlog
@@ -114,7 +112,7 @@ class DependencyFailures:
         try:
             await self._find_never_run(never_run, units)
             await self._find_bound(ended, units)
-        except (Unavailable, TimedOut):
+        except Unavailable, TimedOut:
             self._never_run |= never_run
             self._ended_units |= ended
             raise

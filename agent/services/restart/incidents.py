@@ -1,7 +1,5 @@
 """Groups the exits of a service into incidents, and decides which lines an incident gets. Times are monotonic."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from agent.base.jobs.outage import Outage

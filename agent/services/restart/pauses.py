@@ -1,7 +1,5 @@
 """Pauses of the restart policy: for some services, for all, or because of the head's role."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -37,7 +35,7 @@ class RestartPauses:
         for key, subject in ((name, "its restarts are paused"), (ALL_SERVICES, "all restarts are paused")):
             end = self._saved.state.paused.get(key, 0.0)
             if end > now:
-                return Message("{} {}", subject, moment(_format_time(end), "until "))
+                return Message(t"{subject} {moment(_format_time(end), 'until ')}")
         if self._live.mode.no_restart_reason:
             return self._live.mode.no_restart_reason
         return self._head_reason if self._head_until > now else ""

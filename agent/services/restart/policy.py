@@ -13,8 +13,6 @@ All of these conditions must hold. docs/reference/services.md lists them in the 
 8. The head is neither in maintenance nor a witness. `RestartPauses` reports both as a pause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Names the unit because of which systemd has stopped a service. This changes no decision about a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog
@@ -22,11 +20,11 @@ def _describe(stop: PropagatedStop) -> Message:
     other = short_name(stop.unit)
     match stop.cause:
         case StopCause.STOPPED:
-            return Message("{}, which it depends on, was stopped", other)
+            return Message(t"{other}, which it depends on, was stopped")
         case StopCause.ENDED:
-            return Message("{}, which it is bound to, went down", other)
+            return Message(t"{other}, which it is bound to, went down")
         case StopCause.CONFLICT:
-            return Message("{}, which conflicts with it, was started", other)
+            return Message(t"{other}, which conflicts with it, was started")
 
 
 class PropagatedStops:
@@ -43,7 +41,7 @@ class PropagatedStops:
     def reason(self, unit: Unit) -> Text:
         """Say because of which unit a service is down. Empty if there is none."""
         stop = self._find_stop(unit)
-        return Message("systemd stopped it because {}", _describe(stop)) if stop else ""
+        return Message(t"systemd stopped it because {_describe(stop)}") if stop else ""
 
     def is_outage(self, unit: Unit) -> bool:
         """Return whether a service is down because a unit that it is bound to has failed."""
@@ -81,7 +79,7 @@ class PropagatedStops:
                 found = await self._manager.read_stop_cause(job)
                 if found and found[1] is StopCause.ENDED:
                     is_outage = await self._manager.has_failed_binding(job.unit)
-            except (Unavailable, TimedOut):
+            except Unavailable, TimedOut:
                 return
             except AgentError:
                 found = None
@@ -95,7 +93,7 @@ class PropagatedStops:
         self._saved.state.propagated_stops[unit.name] = stop
         fields = {"unit": unit.name, "other_unit": stop.unit, "reason": Worded(_describe(stop))}
         if is_missed:
-            todo = Message("run `{}`", agent_command("status", unit.name))
+            todo = Message(t"run `{agent_command('status', unit.name)}`")
             log.warning("Service stopped by another unit", **fields, todo=Worded(todo))
         else:
             log.info("Service stopped by another unit", **fields)

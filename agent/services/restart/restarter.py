@@ -1,7 +1,5 @@
 """Applies the restart policy to the units that are down."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The next step for a service. Each command is accepted in the service's present state, and has an effect. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import reduce
 
@@ -63,31 +61,31 @@ def journal_command(units: Sequence[str]) -> Command:
 
 def advise_reading(unit: str, then: Text = "") -> Message:
     """Advise to read the journal of a unit. `then` continues the sentence."""
-    return Message("run `{}`{}", log_command(unit), then)
+    return Message(t"run `{log_command(unit)}`{then}")
 
 
 def advise_on_silence(silence: SystemdSilent) -> Message:
     """Advise how to make the bus or systemd answer again. Root's systemctl does not need the bus."""
     if silence.is_bus:
-        return Message("run `{}`", systemctl("restart", "dbus"))
-    return Message("run `{}`; if systemd does not continue, reboot the head", command("journalctl", "-b", "_PID=1"))
+        return Message(t"run `{systemctl('restart', 'dbus')}`")
+    return Message(t"run `{command('journalctl', '-b', '_PID=1')}`; if systemd does not continue, reboot the head")
 
 
 def advise_on_disconnection(outage: SystemdDisconnected) -> Message:
     """Advise how to bring the bus back, or systemd back to the bus."""
-    advice = Message("see `{}`; the agent connects again by itself", command("systemctl", "status", "dbus"))
+    advice = Message(t"see `{command('systemctl', 'status', 'dbus')}`; the agent connects again by itself")
     if outage.has_bus:
-        return Message("{}. If systemd does not reconnect to D-Bus, run `{}`", advice, systemctl("daemon-reexec"))
+        return Message(t"{advice}. If systemd does not reconnect to D-Bus, run `{systemctl('daemon-reexec')}`")
     return advice
 
 
 def _advise_after_reading(unit: str, line: Command) -> Message:
-    return advise_reading(unit, Message(", then `{}`", line))
+    return advise_reading(unit, Message(t", then `{line}`"))
 
 
 def _advise_running(facts: ServiceFacts, start: Command) -> Message:
     if facts.was_stopped and not facts.stop_reason:  # The journal has no cause to look for.
-        return Message("run `{}`", start)
+        return Message(t"run `{start}`")
     return _advise_after_reading(facts.unit.name, start)
 
 
@@ -95,19 +93,18 @@ def advise_repair(unit: Unit | Trigger) -> Message:
     """Advise how to get a unit file that systemd loads."""
     if unit.load_state == "masked":
         unmask = systemctl("unmask", unit.name, is_runtime=unit.file_state == "masked-runtime")
-        return Message("if it should start again, run `{}`", unmask)
+        return Message(t"if it should start again, run `{unmask}`")
     if unit.load_state == "not-found":
-        return Message("install the unit file {}, then run `{}`", unit.name, DAEMON_RELOAD)
+        return Message(t"install the unit file {unit.name}, then run `{DAEMON_RELOAD}`")
     verify = command("systemd-analyze", "verify", *operands(unit.name))
-    return Message("run `{}`, correct the unit file, then run `{}`", verify, DAEMON_RELOAD)
+    return Message(t"run `{verify}`, correct the unit file, then run `{DAEMON_RELOAD}`")
 
 
 def advise_applying() -> Message:
     """Advise how to let the agent act on a service."""
     return Message(
-        "as root, run `{}`: until then, the agent may not start or stop it. {}",
-        ctl("config", "apply", root=True),
-        POLKIT_DOWN,
+        t"as root, run `{ctl('config', 'apply', root=True)}`: until then, the agent may not start or stop it. "
+        t"{POLKIT_DOWN}"
     )
 
 
@@ -119,17 +116,16 @@ def advise_reset(unit: Unit) -> Message:
 def advise_restart_always(unit: str) -> Message:
     """Advise how to keep a daemon running that exits without an error. The agent restarts only failed services."""
     return Message(
-        "run `{}`. To have systemd restart it after such an exit, set Restart=always with `{}`",
-        agent_command("start", unit),
-        systemctl("edit", unit),
+        t"run `{agent_command('start', unit)}`. To have systemd restart it after such an exit, set Restart=always "
+        t"with `{systemctl('edit', unit)}`"
     )
 
 
 def advise_thaw(unit: Unit) -> Message:
     """Advise how to let a frozen service continue."""
     if unit.is_frozen_by_slice:
-        return advise_reading(unit.name, Message(", and thaw the slice that contains it"))
-    return Message("run `{}`", systemctl("thaw", unit.name))
+        return advise_reading(unit.name, Message(t", and thaw the slice that contains it"))
+    return Message(t"run `{systemctl('thaw', unit.name)}`")
 
 
 def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
@@ -137,7 +133,7 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
     unit = facts.unit
     verb = "restart" if unit.is_active else "start"
     if facts.stopping_for >= SLOW_STOP:
-        return advise_reading(unit.name, Message(" to see whether it makes progress. {}", advise_ending_wait(unit)))
+        return advise_reading(unit.name, Message(t" to see whether it makes progress. {advise_ending_wait(unit)}"))
     if unit.load_state != "loaded":
         return advise_repair(unit)
     if unit.unloadable:
@@ -147,7 +143,7 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
         return advise_reading(unit.name)
     if unit.refuses_start or (verb == "restart" and unit.refuses_stop):
         return advise_reading(
-            unit.name, Message(". Its unit file refuses a manual {}: only another unit can start it", verb)
+            unit.name, Message(t". Its unit file refuses a manual {verb}: only another unit can start it")
         )
     if facts.permission is Permission.NEVER or _is_protected(unit.name, verb):
         line = systemctl(verb, unit.name)
@@ -159,7 +155,7 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
     advice = _advise_running(facts, agent_command(verb, unit.name))
     can_disable = unit.file_state == "enabled" or unit.is_init_script
     if or_disable and can_disable and not _is_protected(unit.name, "disable"):
-        return Message("{}; or `{}`", advice, agent_command("disable", unit.name))
+        return Message(t"{advice}; or `{agent_command('disable', unit.name)}`")
     return advice
 
 
@@ -168,7 +164,7 @@ def advise_on_lost_process(facts: ServiceFacts) -> Message:
     if not facts.unit.is_init_script:
         return advise_start(facts)
     guide = f"{DOCUMENTS}/how-to/services.md"
-    return Message('{}. For automatic restarts, see "Init scripts" in {}', advise_start(facts), guide)
+    return Message(t'{advise_start(facts)}. For automatic restarts, see "Init scripts" in {guide}')
 
 
 def advise_parts(parts: Sequence[Unit]) -> Message:
@@ -180,17 +176,15 @@ def advise_parts(parts: Sequence[Unit]) -> Message:
         steps.append(systemctl("reset-failed", *failed))
     if startable := [part.name for part in parts if part.is_startable and not part.refuses_start]:
         steps.append(systemctl("start", *startable))
-    advice = Message("run `{}`", journal_command(names))
+    advice = Message(t"run `{journal_command(names)}`")
     if steps:
-        advice = Message("{}, then `{}`", advice, reduce(Command.then, steps))
+        advice = Message(t"{advice}, then `{reduce(Command.then, steps)}`")
     restartable = [part.name for part in parts if part.is_enabled]
     if not restartable:
         return advice
     return Message(
-        "{}. The agent restarts only what [services] patterns matches: add {} there, and run `{}`",
-        advice,
-        join_short_names(restartable),
-        _SETUP,
+        t"{advice}. The agent restarts only what [services] patterns matches: add {join_short_names(restartable)} "
+        t"there, and run `{_SETUP}`"
     )
 
 

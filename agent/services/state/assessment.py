@@ -1,7 +1,5 @@
 """The one state of a service, with its reason and the next command. Every view shows the result of `assess`."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from agent.base.text.advice import Command, Message, Text
@@ -80,7 +78,7 @@ def assess(facts: ServiceFacts) -> Assessment:
     if problems:
         reason = problems[0].detail
     if facts.stopping_for >= SLOW_STOP:  # The kill is no next command, so only the reason can show it.
-        reason = Message("{}. {}", reason, advise_ending_wait(facts.unit))
+        reason = Message(t"{reason}. {advise_ending_wait(facts.unit)}")
     return Assessment(state, reason, tuple(problems), should_run)
 
 

@@ -1,7 +1,5 @@
 """What the agent knows about a service: the input of `assessment.assess`."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Why a service has ended: one sentence for the journal, the result of an action, and `services status`. Pure."""
 
-from __future__ import annotations
-
 from agent.services.state.unit_status import has_failed_result
 from agent.systemd.units import CLEAN_EXIT, Unit
 

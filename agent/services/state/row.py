@@ -1,7 +1,5 @@
 """A service as the API shows it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from agent.base.api.wire import steps_of

@@ -1,7 +1,5 @@
 """What systemd waits for during a stop, and how to end the wait. Pure."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, datetime
 
@@ -26,21 +24,21 @@ _AWAITED = {
 
 def describe_stop_wait(unit: Unit) -> Message:
     """Say what systemd waits for, and until when."""
-    wait = Message("systemd waits for {}", _AWAITED.get(unit.sub_state, "its processes to exit"))
+    awaited = _AWAITED.get(unit.sub_state, "its processes to exit")
+    wait = Message(t"systemd waits for {awaited}")
     if unit.stop_deadline == math.inf:
-        return Message("{}, without a timeout (TimeoutStopSec=infinity)", wait)
+        return Message(t"{wait}, without a timeout (TimeoutStopSec=infinity)")
     if not unit.stop_deadline:
         return wait
     deadline = rfc3339(datetime.fromtimestamp(unit.stop_deadline, UTC))
-    return Message("{}, {} (TimeoutStopSec=)", wait, moment(deadline, "until "))
+    return Message(t"{wait}, {moment(deadline, 'until ')} (TimeoutStopSec=)")
 
 
 def advise_ending_wait(unit: Unit) -> Message:
     """Advise how to end the wait. The warning comes first, because a screen sets the command off after it."""
     if unit.sub_state.endswith("-sigkill"):
-        return Message("A process that survives SIGKILL usually waits for a disk or an NFS server")
+        return Message(t"A process that survives SIGKILL usually waits for a disk or an NFS server")
     return Message(
-        "Ending the wait kills the daemon, and its unsaved data is lost. Do not do that to a database that is "
-        "still saving. To kill it, run `{}`",
-        command(*KILL, *operands(unit.name), root=True),
+        t"Ending the wait kills the daemon, and its unsaved data is lost. Do not do that to a database that is "
+        t"still saving. To kill it, run `{command(*KILL, *operands(unit.name), root=True)}`"
     )

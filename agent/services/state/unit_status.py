@@ -1,7 +1,5 @@
 """Tests and phrases for the state that systemd reports for a unit. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from agent.base.text.service_names import short_name

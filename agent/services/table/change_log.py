@@ -15,8 +15,6 @@ Each service is in one phase, which says what the journal still lacks:
 Any other change gets "Service state changed", except while the unit is active and settling.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -159,7 +157,7 @@ class StateChangeLog:
         if self._incidents.covers_state(entry.unit.name) and not self._is_news(row):
             return
         command = entry.assessment.command
-        todo = Worded(Message("run `{}`", command), str(command)) if command else None
+        todo = Worded(Message(t"run `{command}`"), str(command)) if command else None
         reason = Worded(Message.of(entry.assessment.reason))
         log.info("Service state changed", unit=row.unit, service_state=str(row.state), reason=reason, todo=todo)
 

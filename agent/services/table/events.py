@@ -1,7 +1,5 @@
 """The services of this head as a stream of events: first the table, then each change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Finds the units that the names and patterns of a request select. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -76,4 +74,4 @@ def raise_for_errors(errors: list[FieldError]) -> None:
         errors.sort(key=lambda error: error.field)
         first = errors[0]
         reason = first.message if isinstance(first, _UnknownName) else str(first)
-        raise InvalidValue(Message("cannot do that: {}", reason), fields=errors[:_MAX_ERRORS])
+        raise InvalidValue(Message(t"cannot do that: {reason}"), fields=errors[:_MAX_ERRORS])

@@ -1,7 +1,5 @@
 """Collects the facts about each service, and keeps the table of services current."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The last known states of the units, their names, and whether these states are still valid."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -102,7 +100,7 @@ class UnitTable:
         since = self._outage.since if self._outage is not None else self._clock.monotonic()
         reason: Text = outage.reason
         if outage.todo:
-            reason = Message("{}: {}", outage.reason, outage.todo)
+            reason = Message(t"{outage.reason}: {outage.todo}")
         self._outage = _Outage(since, reason)
         self._report_outage(outage.reason, outage.todo or advise_on_disconnection(outage))
 

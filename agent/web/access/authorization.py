@@ -1,7 +1,5 @@
 """Authorization: decides who calls, and whether the route is open to them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -169,9 +167,7 @@ class Authorizer:
                 head = authenticate_head(members, modes, peer, self._own_addresses(), now, with_advice=with_advice)
             except Forbidden as err:
                 if credentials:
-                    raise Forbidden(
-                        Message("{} (a token does not open it)", err), code=err.code, data=err.data
-                    ) from err
+                    raise Forbidden(Message(t"{err} (a token does not open it)"), code=err.code, data=err.data) from err
                 raise
             connection.authenticated_peer = head
             connection.authenticated_members, connection.authenticated_modes = members, modes
@@ -204,8 +200,8 @@ def _bearer_token(values: Sequence[str], route: Route) -> str:
         permissions = [route.permission] if route.permission else []
         raise Unauthorized(
             Message(
-                "this route needs a token. Run {}, and send: Authorization: Bearer <token>",
-                new_token_command(*permissions, lifespan="1h"),
+                t"this route needs a token. Run {new_token_command(*permissions, lifespan='1h')}, and send: "
+                t"Authorization: Bearer <token>"
             )
         )
     scheme, _, token = values[0].partition(" ")

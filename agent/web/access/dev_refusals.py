@@ -1,7 +1,5 @@
 """The errors of an agent with --dev. They have the usual status and code, and advice that works for such an agent."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 
@@ -50,11 +48,11 @@ async def advise_socket(error: AgentError, request: web.Request, socket: Path) -
         body = await _read_short_text(request)
         if body is None:
             options += ["--data-binary", "@-"]
-            remark = Message(", with the same body on standard input")
+            remark = Message(t", with the same body on standard input")
         else:
             options += ["--data-raw", body]
     curl = curl_on_socket(socket, request.rel_url.raw_path_qs, *options)
-    return error.with_message(Message("{}. The Unix socket needs no credentials. Run{}: {}", error, remark, curl))
+    return error.with_message(Message(t"{error}. The Unix socket needs no credentials. Run{remark}: {curl}"))
 
 
 async def _read_short_text(request: web.Request) -> str | None:

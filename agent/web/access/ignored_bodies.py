@@ -1,7 +1,5 @@
 """Bodies sent to routes that remove many things. These routes read none, so a body must not ask for less than all."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

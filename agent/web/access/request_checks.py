@@ -1,7 +1,5 @@
 """Checks of a request's version, headers and query, which are the same for all routes."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from agent.base import errors

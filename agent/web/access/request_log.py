@@ -1,7 +1,5 @@
 """Logs requests. Lines with AUDIT=1 are the audit: every attempt to change something, and denied requests."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any

@@ -1,7 +1,5 @@
 """X-Head: forwards a request from the Unix socket to another head, with this head's certificate."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 
@@ -86,18 +84,18 @@ def _check_forwardable(route: Route, request: RequestContext, uid: str) -> None:
     if route.access in (RouteAccess.LOCAL, RouteAccess.ROOT):
         raise Forbidden(
             Message(
-                "only the Unix socket of {} answers this request. Log in there and use cw-headctl", head(uid, "head ")
+                t"only the Unix socket of {head(uid, 'head ')} answers this request. Log in there and use cw-headctl"
             ),
             code="local-only",
         )
     if not route.is_forwardable or "Upgrade" in request.http.headers:
         raise InvalidValue(
-            Message("this request cannot be forwarded. Ask {} itself, over TLS", head(uid, "head ")),
+            Message(t"this request cannot be forwarded. Ask {head(uid, 'head ')} itself, over TLS"),
             code="another-head",
         )
     if route.access is RouteAccess.TOKEN and "Authorization" not in request.http.headers:
         raise Unauthorized(
-            Message("{} needs a token for this request. Add: Authorization: Bearer <token>", head(uid, "head "))
+            Message(t"{head(uid, 'head ')} needs a token for this request. Add: Authorization: Bearer <token>")
         )
 
 

@@ -1,7 +1,5 @@
 """`?scope=cluster`: every head answers the request for itself, and this head collects the answers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict
@@ -61,7 +59,7 @@ async def answer_in_scope(
 
     async def ask(uid: str) -> dict[str, Any]:
         if heads[uid]["state"] == HeadState.DOWN:
-            return _failure(AgentError(Message("{} is down", head(uid, "head ")), code="down"))
+            return _failure(AgentError(Message(t"{head(uid, 'head ')} is down"), code="down"))
         async with turn:
             return await _ask_head(request, peers, uid, headers, _WRITE_TIMEOUT if route.is_write else _READ_TIMEOUT)
 

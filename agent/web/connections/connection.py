@@ -1,15 +1,12 @@
 """aiohttp's connection with limits for each client, and with JSON also for input that is not HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 from collections.abc import Callable
-from typing import Any
+from typing import Any, override
 
 from aiohttp import StreamReader, web
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.tls.limits import BUFFER_BYTES

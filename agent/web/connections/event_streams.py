@@ -3,8 +3,6 @@
 aiohttp-sse has no limit for slow clients, and cannot end all streams when the agent stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
@@ -42,7 +40,7 @@ _END_EVENT_TIMEOUT = 0.2
 _TCP_USER_TIMEOUT = 30_000
 """Milliseconds without an acknowledgement after which the kernel closes the connection."""
 
-Chunks = AsyncGenerator[bytes, None]
+Chunks = AsyncGenerator[bytes]
 
 
 class _EventStream:
@@ -246,6 +244,6 @@ async def _send_end_event(request: web.Request, response: web.StreamResponse, re
         async with asyncio.timeout(_END_EVENT_TIMEOUT):
             await response.write(encode_event("end", {"reason": reason}))
             await response.write_eof()
-    except (TimeoutError, ConnectionError):
+    except TimeoutError, ConnectionError:
         if request.transport is not None and not request.transport.is_closing():
             request.transport.abort()

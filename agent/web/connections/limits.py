@@ -1,7 +1,5 @@
 """Limits of open connections, so that no client can use them up."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Accepts connections from a listening socket: few at a time, and counted before their TLS handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket
@@ -67,7 +65,7 @@ class Listener:
         for _ in range(ACCEPT_BATCH):
             try:
                 sock, address = self._socket.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as err:
                 log.error("Cannot accept connections", reason=err.strerror, todo="see LimitNOFILE of the unit")

@@ -1,7 +1,5 @@
 """Uploads and downloads: requests that take as long as their file needs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Counters of requests and responses, for GET /metrics."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager

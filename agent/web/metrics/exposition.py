@@ -1,23 +1,18 @@
 """Metric families of prometheus-client, and their text."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
-from typing import Any, TypeVar
+from typing import Any, override
 
 import prometheus_client
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
-from typing_extensions import override
 
 from agent.base.errors import AgentError
 from agent.base.histogram import Histogram
-
-T = TypeVar("T")
 
 PREFIX = "clusterware_head_"
 READ_TIMEOUT = 1.0
@@ -38,16 +33,16 @@ async def collect_metrics(sources: Sequence[MetricSource]) -> list[Metric]:
     return [metric for metrics in await asyncio.gather(*map(read, sources)) for metric in metrics]
 
 
-async def await_or_none(work: Awaitable[T]) -> T | None:
+async def await_or_none[T](work: Awaitable[T]) -> T | None:
     """Return the result, or None if the work fails or takes longer than READ_TIMEOUT."""
     try:
         async with asyncio.timeout(READ_TIMEOUT):
             return await work
-    except (AgentError, TimeoutError):
+    except AgentError, TimeoutError:
         return None
 
 
-def call_or_none(read: Callable[[], T]) -> T | None:
+def call_or_none[T](read: Callable[[], T]) -> T | None:
     """Return the result, or None if it cannot be read."""
     try:
         return read()
@@ -59,7 +54,7 @@ def encode_metrics(metrics: Sequence[Metric], accept: str) -> tuple[bytes, str]:
     """Return the text and its content type. This takes milliseconds: call it in a thread."""
     try:
         encode, content_type = choose_encoder(accept)
-    except (TypeError, ValueError):  # the Accept header has an invalid version
+    except TypeError, ValueError:  # the Accept header has an invalid version
         encode, content_type = choose_encoder("")
     return encode(_Registry(metrics)), content_type
 

@@ -3,8 +3,6 @@
 The line says that something was done only if the handler has done it: see `RequestContext.record_outcome`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,19 +1,16 @@
 """The request as handlers see it, and the result that they return."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from io import BytesIO
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 from aiohttp import web
 
-from agent.base.api.endpoint import Data
 from agent.base.errors import (
     AgentError,
     BadRequest,
@@ -30,8 +27,6 @@ from agent.web.connections.transfers import OpenTransfers
 from agent.web.metrics.counters import HttpMetrics
 from agent.web.request.json_bodies import decode_body, is_absent_body, parse_object
 from agent.web.request.token_claims import Claims
-
-T = TypeVar("T")
 
 _ETAG_LIST = re.compile(r'\d+|(?:W/)?"[!#-~]*"(?:\s*,\s*(?:W/)?"[!#-~]*")*', re.ASCII)
 _MAX_PARSED_IN_LOOP = 2**20
@@ -134,7 +129,7 @@ class RequestContext:
         """Return the body as a JSON object, whatever its Content-Type is. Raises BadRequest, ContentTooLarge."""
         return parse_object(await self._read_body())
 
-    async def body_as(self, shape: type[T], *, optional: bool = False) -> T:
+    async def body_as[T](self, shape: type[T], *, optional: bool = False) -> T:
         """Return the body as a msgspec Struct. With `optional`, an empty body or `null` counts as {}.
 
         Raises BadRequest, ContentTooLarge, InvalidValue.
@@ -156,14 +151,14 @@ class RequestContext:
             return await read_body(self.http, limit)
 
     async def stream(
-        self, chunks: AsyncGenerator[bytes, None], content_type: str = EVENT_STREAM_TYPE, status: int = 200
+        self, chunks: AsyncGenerator[bytes], content_type: str = EVENT_STREAM_TYPE, status: int = 200
     ) -> Result:
         """Send chunks until the client disconnects or is no longer authorized. Raises Unavailable (`readers`)."""
         return Result(sent_response=await self.streams.serve(self.http, self.authorize, chunks, content_type, status))
 
 
 @dataclass(slots=True)
-class Result(Generic[Data]):
+class Result[Data = Any]:
     """The result of a handler: the fields of the envelope, or a response that is already encoded or sent."""
 
     data: Data = cast("Any", None)  # noqa: RUF009
@@ -224,7 +219,7 @@ def parse_duration(field_name: str, value: str | float, duration: ValueType[floa
         return duration.parse(value.strip() if isinstance(value, str) else f"{value:f}")
     except FormError as err:
         raise invalid_field(field_name, str(err)) from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid_field(field_name, f"must be {duration.allowed}, or a number of seconds") from None
 
 

@@ -1,7 +1,5 @@
 """The id that connects a response with its lines in the journal."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from itertools import count

@@ -1,20 +1,16 @@
 """Decodes the JSON in the body of a request, and explains what is wrong with it."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from agent.base.errors import BadRequest, FieldError, InvalidValue
 from agent.base.text.forms import MUST_BE_UTF8, FormError
-
-T = TypeVar("T")
 
 MAX_REPEATED = 2**20
 """Characters of punctuation that a body may have in repeated fields, and in repeated members of a set."""
@@ -38,7 +34,7 @@ def parse_object(raw: bytes) -> dict[str, Any]:
     return decode_body(raw, dict[str, Any])
 
 
-def decode_body(raw: bytes, shape: type[T], check: Callable[[T], None] | None = None) -> T:
+def decode_body[T](raw: bytes, shape: type[T], check: Callable[[T], None] | None = None) -> T:
     """Decode a JSON object straight into a type, so that a wrong body ends at its first wrong value.
 
     If the type has `msgspec.Raw` members, `check` must limit them: the search for repeated fields parses them.
@@ -96,7 +92,7 @@ def _check_utf8(raw: bytes) -> None:
         pass
 
 
-def _decode_object(content: bytes, shape: type[T]) -> T:
+def _decode_object[T](content: bytes, shape: type[T]) -> T:
     with explain_invalid_fields():
         try:
             return msgspec.json.decode(content, type=shape)

@@ -1,7 +1,5 @@
 """A dry run is a plan. A client sends it back in a POST, and the agent then removes nothing else."""
 
-from __future__ import annotations
-
 from typing import NotRequired, TypedDict
 
 from agent.web.request.context import RequestContext

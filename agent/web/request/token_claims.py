@@ -1,7 +1,5 @@
 """The claims of a token, and the rules for accepting them. Pure functions; an adapter verifies the signature."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -164,8 +162,8 @@ def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> No
         raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
     if claims.issued is not None and is_premature(claims.issued, claims.expires, now):
         reason = Message(
-            "the token was issued in the future, at {}: its issuer's clock was ahead, or this head's clock is behind",
-            rfc3339(claims.issued),
+            t"the token was issued in the future, at {rfc3339(claims.issued)}: its issuer's clock was ahead, or "
+            t"this head's clock is behind"
         )
         raise RejectedToken(claims, reason)
 
@@ -195,12 +193,12 @@ def advise_new_token(refusal: Unauthorized, permission: str | None) -> Unauthori
         permissions |= refusal.claims.permissions.intersection(PERMISSIONS)
     if permissions == {JOIN_PERMISSION}:  # Its reader is on the head that wants to join.
         invite = ctl("token", "--join", on="other", root=True)
-        reason = Message("{}. For a new one, run on a head of the cluster: {}", refusal, invite)
+        reason = Message(t"{refusal}. For a new one, run on a head of the cluster: {invite}")
     elif isinstance(refusal, RejectedToken):
-        reason = Message("{}. For a new one, run: {}", refusal, replacement_command(refusal.claims, *permissions))
+        reason = Message(t"{refusal}. For a new one, run: {replacement_command(refusal.claims, *permissions)}")
     else:
         make = new_token_command(*permissions)
-        reason = Message("{}. For a new one, choose a DURATION such as 12h or 365d, and run: {}", refusal, make)
+        reason = Message(t"{refusal}. For a new one, choose a DURATION such as 12h or 365d, and run: {make}")
     if isinstance(refusal, RejectedToken):
         return RejectedToken(refusal.claims, reason, code=refusal.code)
     return Unauthorized(reason, code=refusal.code)

@@ -1,7 +1,5 @@
 """The JSON envelope of responses, and the HTTP status of each error class."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from itertools import chain

@@ -1,7 +1,5 @@
 """Encodes JSON with long lists in pieces. One call of the encoder holds the GIL, so a thread would not help."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any

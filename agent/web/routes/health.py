@@ -1,7 +1,5 @@
 """Health checks: whether the agent is alive, and whether its dependencies are usable."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

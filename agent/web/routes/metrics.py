@@ -1,7 +1,5 @@
 """GET /metrics: reads the state of the agent and returns it as text for Prometheus."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

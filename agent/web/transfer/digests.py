@@ -1,7 +1,5 @@
 """The headers by which a client says what a file must be: Repr-Digest and Content-Digest (RFC 9530). Pure."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Receives a file as the whole body of a request, or several as its parts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -3,8 +3,6 @@
 aiohttp's FileResponse opens a path itself, follows every link, and is three times slower over TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time
@@ -39,7 +37,7 @@ class ResponseFile(Protocol):
     etag: str
     """With its quotes."""
 
-    def blocks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
+    def blocks(self, start: int, end: int) -> AsyncGenerator[bytes]:
         """Yield the bytes from `start` up to `end`. Raises AgentError."""
 
 

@@ -1,7 +1,5 @@
 """When an fsync counts as slow."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """The head changes its mounts while the agent's sandbox holds one. The tables have the shapes that Linux shows."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A listing raises unless the directory is missing, and the agent has no other kind where it matters."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A directory whose file system is configured, and not mounted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A count of statvfs(3) that is impossible means that there is no limit."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

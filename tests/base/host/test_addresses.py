@@ -1,7 +1,5 @@
 """This head's addresses, read without netlink, against what ip(8) says by netlink."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """When the agent counts as starved."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An operation releases only its own claim."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Conflict

@@ -1,7 +1,5 @@
 """Loops and background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

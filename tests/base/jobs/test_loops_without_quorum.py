@@ -1,7 +1,5 @@
 """The journal of periodic work while the database has no quorum."""
 
-from __future__ import annotations
-
 import asyncio
 
 from agent.base.errors import Unavailable

@@ -1,7 +1,5 @@
 """A bug stops one job, not the agent."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

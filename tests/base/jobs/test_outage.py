@@ -1,7 +1,5 @@
 """The logging of repeated failures."""
 
-from __future__ import annotations
-
 from agent.base.jobs.outage import Outage
 
 TIMEOUT = 5.0

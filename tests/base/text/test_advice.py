@@ -1,7 +1,5 @@
 """Messages keep their values apart from their words, also on the wire."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path
@@ -22,7 +20,7 @@ def sent(message: Message) -> Message:
 
 def test_a_message_has_steps_and_a_plain_text() -> None:
     sync, start = ctl("files", "sync", on=UID), command("systemctl", "start", "a", root=True)
-    message = Message("run `{}`, then `{}`; it waits", sync, start)
+    message = Message(t"run `{sync}`, then `{start}`; it waits")
     assert str(message) == "run `cw-headctl files sync`, then `systemctl start a`; it waits"
     assert [(step.sentence, step.command, step.on, step.root) for step in message.steps] == [
         ("run", ("cw-headctl", "files", "sync"), UID, False),
@@ -32,8 +30,8 @@ def test_a_message_has_steps_and_a_plain_text() -> None:
 
 
 def test_values_survive_an_outer_message_and_the_wire() -> None:
-    inner = NotFound(Message("{} lacks {} {}", head(UID, "head "), Path("/a b"), moment("2026-01-01T00:00Z", "since ")))
-    message = Message("cannot do it: {}. Run: {}", inner, command("a").then(command("b")))
+    inner = NotFound(Message(t"{head(UID, 'head ')} lacks {Path('/a b')} {moment('2026-01-01T00:00Z', 'since ')}"))
+    message = Message(t"cannot do it: {inner}. Run: {command('a').then(command('b'))}")
     assert str(message) == f"cannot do it: head {UID} lacks /a b since 2026-01-01T00:00Z. Run: a && b"
     assert sent(message) == message
     assert {"head", "path", "time"} < {part.kind for part in message.steps[0].parts}
@@ -42,7 +40,7 @@ def test_values_survive_an_outer_message_and_the_wire() -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_a_name_is_no_command_and_stays_one_word_of_a_command(name: str) -> None:
     printing = command("printf", "%s|", *operands(name))
-    message = sent(Message("{} is lost. Run: {}", name, printing))
+    message = sent(Message(t"{name} is lost. Run: {printing}"))
     assert message.commands == [printing]
     assert message.steps[0].sentence == f"{name} is lost. Run"
     printed = subprocess.run(["bash", "-c", str(printing)], capture_output=True, text=True, check=True).stdout

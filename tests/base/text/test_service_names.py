@@ -1,7 +1,5 @@
 """Names, aliases and patterns of services."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.text.service_names import describe_unknown, find_units

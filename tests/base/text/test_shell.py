@@ -1,7 +1,5 @@
 """Names stay names in the commands that messages offer."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """The cases of `bench_cluster`: each does one thing to live heads and says what came of it."""
 
-from __future__ import annotations
-
 import signal
 import statistics
 import tempfile

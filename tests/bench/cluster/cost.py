@@ -1,7 +1,5 @@
 """The CPU and memory of an agent at rest: alone, and as one of fifteen."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The ten endpoints on fifteen heads, against the same requests when that cluster had three."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import time

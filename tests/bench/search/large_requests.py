@@ -1,7 +1,5 @@
 """The requests whose work follows a search, and the checks of their answers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A generated file store, the objects that refer to it, and the right answer of a search."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

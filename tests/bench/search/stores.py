@@ -1,7 +1,5 @@
 """The stores that the search is measured on. Each function adds one to a site, at `scale` times its usual size."""
 
-from __future__ import annotations
-
 import base64
 import json
 import math

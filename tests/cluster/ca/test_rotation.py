@@ -1,7 +1,5 @@
 """The rotation of a single head's CA, by a whole agent, also after a crash between its steps."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import ssl

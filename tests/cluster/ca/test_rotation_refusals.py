@@ -1,7 +1,5 @@
 """When a head of a cluster does not rotate its CA, and when it keeps the former one."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """A first member of etcd that may not start is stopped, and gets no records."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Without systemd, the agent checks the conditions of the unit itself. A script stands for etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

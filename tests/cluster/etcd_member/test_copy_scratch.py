@@ -1,7 +1,5 @@
 """The copy of a member's data is private, complete and short-lived. No etcd runs on it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Which signatures of other heads this head keeps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The comparison of etcd members, with a real etcd. tests/field has members that really differ."""
 
-from __future__ import annotations
-
 from agent.cluster.etcd_member.divergence_check import DivergenceCheck
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.messages import ListedMember, put_op

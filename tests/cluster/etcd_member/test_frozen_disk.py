@@ -1,7 +1,5 @@
 """A state disk that hangs, as during a snapshot of a virtual machine. Needs root."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Planned work interrupts a member of etcd only in its turn, and only if the others keep their quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When a member of etcd is removed, replaced or promoted, and when it is left alone. etcd is a fake."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """A newer etcd is installed while a real member runs, or while it is stopped. Its data are of another history."""
 
-from __future__ import annotations
-
 import shutil
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The etcd members of a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal
@@ -144,7 +142,7 @@ def opens_port(at: ClusterHead, shown: ClusterHead, port: int = ETCD.peer_port) 
         with socket.create_connection(address, timeout=5) as raw, context.wrap_socket(raw) as tls:
             tls.sendall(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")
             return tls.recv(100).startswith(b"HTTP/1.1 200")
-    except (ssl.SSLError, ConnectionResetError, BrokenPipeError):  # In TLS 1.3 the refusal comes after the handshake.
+    except ssl.SSLError, ConnectionResetError, BrokenPipeError:  # In TLS 1.3 the refusal comes after the handshake.
         return False
 
 

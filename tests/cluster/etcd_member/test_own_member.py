@@ -1,7 +1,5 @@
 """The next step for this head's etcd member."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cluster.etcd_member.own_member import OwnMemberStep, next_own_member_step

@@ -1,7 +1,5 @@
 """Whether a head waits for its vote, and what it does with its vote at a shutdown."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cluster.etcd_member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step

@@ -1,7 +1,5 @@
 """The cross-signatures and the revocation list, checked with openssl."""
 
-from __future__ import annotations
-
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the members of a real cluster keep if they are killed. etcd then loses its buffers, as in a power failure."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import signal

@@ -1,7 +1,5 @@
 """Whether raft gives a member a vote, as read from the files of a real etcd."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

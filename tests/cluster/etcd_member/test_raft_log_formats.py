@@ -1,7 +1,5 @@
 """A member is replaced as a learner only on the evidence of an intact log. The files are made here, without etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The configuration file of etcd."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from types import SimpleNamespace

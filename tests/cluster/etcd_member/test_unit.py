@@ -1,7 +1,5 @@
 """The systemd unit of the etcd member."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Which version of etcd may open which data."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cluster.etcd_member.versions import MemberVersions, version_problem

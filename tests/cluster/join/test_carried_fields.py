@@ -1,7 +1,5 @@
 """What a site has set in a head's record survives each change of its membership."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import convert, to_builtins
 from msgspec.structs import replace

@@ -1,21 +1,18 @@
 """Joining a cluster: the checks of the joining head, and those of the cluster."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import hashlib
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 from unittest.mock import Mock
 
 import aiohttp
 import pytest
 from msgspec import to_builtins
 from msgspec.structs import replace
-from typing_extensions import override
 
 from agent import __version__
 from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable

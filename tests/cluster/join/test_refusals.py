@@ -1,7 +1,5 @@
 """What a head of a cluster says if it is asked to join."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse

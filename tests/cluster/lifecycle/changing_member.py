@@ -1,7 +1,5 @@
 """A head in memory that can join, leave and recover, and a cluster that invites it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable

@@ -1,12 +1,10 @@
 """A copy of a head that notices the original late writes nothing to that head's record."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.lifecycle.clone_guard import CloneGuard

@@ -1,7 +1,5 @@
 """The agent of a head with an etcd member checks before a write that it is no copy."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a recovery and the other changes of a membership learn from `DatabaseManager`. etcd is a fake."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator

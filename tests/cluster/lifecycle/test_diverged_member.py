@@ -1,7 +1,5 @@
 """Only a majority of the voters makes this head discard its member of etcd."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

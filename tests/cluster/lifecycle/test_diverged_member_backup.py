@@ -1,7 +1,5 @@
 """A member of etcd that differs from the majority is discarded only after a backup of its records."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

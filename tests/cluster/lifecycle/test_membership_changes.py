@@ -1,7 +1,5 @@
 """Joining and leaving: what has changed afterwards, whatever the answer was, and if there was none."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import signal

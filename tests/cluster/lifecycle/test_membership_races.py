@@ -1,7 +1,5 @@
 """A change of membership happens once, although requests overlap or a sync fails."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

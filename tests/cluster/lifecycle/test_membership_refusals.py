@@ -1,7 +1,5 @@
 """When a head does not form, join or leave a cluster, or continue alone, and what it secures before it does."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace

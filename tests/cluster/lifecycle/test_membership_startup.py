@@ -1,7 +1,5 @@
 """When an agent that starts stops its etcd first, and when it starts without a database."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

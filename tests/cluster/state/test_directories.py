@@ -1,7 +1,5 @@
 """The membership directories: a crash at any moment leaves the old membership or the new one."""
 
-from __future__ import annotations
-
 import contextlib
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A command on all heads: its one plan, and its merged result."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

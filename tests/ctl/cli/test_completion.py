@@ -1,7 +1,5 @@
 """Completion in bash and zsh, with the values that the agent has."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

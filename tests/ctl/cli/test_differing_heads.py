@@ -1,7 +1,5 @@
 """Every command that takes --all-heads, when the heads answer differently. The routes' types give the answers."""
 
-from __future__ import annotations
-
 import json
 import re
 from argparse import ArgumentParser

@@ -1,7 +1,5 @@
 """The help of cw-headctl, and its answer to a mistyped command."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Options as people type them: repeated, abbreviated, and in other spellings."""
 
-from __future__ import annotations
-
 import shlex
 from argparse import SUPPRESS
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The command line of cw-headctl."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

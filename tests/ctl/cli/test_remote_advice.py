@@ -1,7 +1,5 @@
 """The advice of another head acts on that head."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -18,17 +16,17 @@ from tests.support.ctl.scripted_agent import refused, scripted
 @pytest.mark.parametrize(
     ("message", "expected"),
     [
-        (Message("Run: {}", ctl("files", "sync")), "Run: cw-headctl --head H files sync"),
-        (Message("see `{}`.", ctl("status")), "see `cw-headctl --head H status`."),
-        (Message("Run: {}", ctl("files", "empty-trash")), "Run: cw-headctl --head H files empty-trash"),
-        (Message("Run: {}", ctl("files", "accept-empty")), "Run (on H): cw-headctl --head H files accept-empty"),
-        (Message("run `{}`", ctl("leave")), "run (on H) `cw-headctl leave`"),
-        (Message("`{}`", command("findmnt")), "on H: `findmnt`"),
-        (Message("It is full. {}", command("df")), "It is full. on H: df"),
-        (Message("Run: {}", command("sync").then(ctl("doctor"))), "Run (on H): sync && cw-headctl --head H doctor"),
-        (Message("Run: {}", ctl("heads", "evict", "X")), "Run: cw-headctl heads evict X"),
-        (Message("Run: {}", ctl("--head", "X", "status")), "Run: cw-headctl --head X status"),
-        (Message("On X: {}", ctl("status", on="X")), "On X: cw-headctl status"),
+        (Message(t"Run: {ctl('files', 'sync')}"), "Run: cw-headctl --head H files sync"),
+        (Message(t"see `{ctl('status')}`."), "see `cw-headctl --head H status`."),
+        (Message(t"Run: {ctl('files', 'empty-trash')}"), "Run: cw-headctl --head H files empty-trash"),
+        (Message(t"Run: {ctl('files', 'accept-empty')}"), "Run (on H): cw-headctl --head H files accept-empty"),
+        (Message(t"run `{ctl('leave')}`"), "run (on H) `cw-headctl leave`"),
+        (Message(t"`{command('findmnt')}`"), "on H: `findmnt`"),
+        (Message(t"It is full. {command('df')}"), "It is full. on H: df"),
+        (Message(t"Run: {command('sync').then(ctl('doctor'))}"), "Run (on H): sync && cw-headctl --head H doctor"),
+        (Message(t"Run: {ctl('heads', 'evict', 'X')}"), "Run: cw-headctl heads evict X"),
+        (Message(t"Run: {ctl('--head', 'X', 'status')}"), "Run: cw-headctl --head X status"),
+        (Message(t"On X: {ctl('status', on='X')}"), "On X: cw-headctl status"),
     ],
 )
 def test_a_command_gets_the_option_or_says_where_to_type_it(message: Message, expected: str) -> None:
@@ -44,7 +42,7 @@ def test_the_local_commands_are_those_of_the_parser() -> None:
 
 def test_each_head_advises_to_empty_its_own_trash(tmp_path: Path) -> None:
     file = {"filename": "a.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
-    kept = {"filename": "b.iso", "reason": "run df", "steps": Message("run {}", command("df")).steps}
+    kept = {"filename": "b.iso", "reason": "run df", "steps": Message(t"run {command('df')}").steps}
     listed = files([file], [kept])
     answers = {"GET /heads": heads_answer(THREE_HEADS)}
     answers |= dict.fromkeys(("DELETE /head/files/unused?dry_run=1", "POST /head/files/remove"), listed)

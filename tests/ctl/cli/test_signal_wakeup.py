@@ -1,7 +1,5 @@
 """A signal ends cw-headctl in every wait, also if it arrives just before the wait begins."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

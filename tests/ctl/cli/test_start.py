@@ -1,7 +1,5 @@
 """cw-headctl loads only what its command needs, because scripts run it in loops."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 
@@ -15,8 +13,9 @@ SLOW = {"agent.config.sections", "agent.ctl.cli.help", "agent.ctl.commands.logs.
 PROGRAM = """
 import sys
 before = set(sys.modules)
-from agent.ctl.__main__ import main
-main(["--socket", "/nonexistent/agent.sock", *sys.argv[1:]])
+from agent.ctl.__main__ import run
+sys.argv[1:1] = ["--socket", "/nonexistent/agent.sock"]
+run()
 print(*sys.modules.keys() - before)
 """
 

@@ -1,7 +1,5 @@
 """cw-headctl --watch as a process, and --head with the head that runs the command."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

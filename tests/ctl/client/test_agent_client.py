@@ -1,7 +1,5 @@
 """Requests of cw-headctl to its agent, to one other head, and to all heads."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -56,12 +54,12 @@ ANSWERS: Answers = {
         (refused(422, "x is unknown", "invalid"), ExitStatus.USAGE, "cannot list the services: x is unknown"),
         (refused(409, "cannot do that: it is busy"), ExitStatus.FAILED, "cannot list the services: it is busy"),
         (
-            refused(503, Message("cannot write. Run: {}", Command(("cw-headctl", "x"))), "no-quorum"),
+            refused(503, Message(t"cannot write. Run: {Command(('cw-headctl', 'x'))}"), "no-quorum"),
             ExitStatus.FAILED,
             "cannot write. Run: cw-headctl x\n",
         ),
         (
-            refused(503, Message("cannot write. See `{}`", Command(("df",))), "unavailable"),
+            refused(503, Message(t"cannot write. See `{Command(('df',))}`"), "unavailable"),
             ExitStatus.FAILED,
             "cannot write. See `df`. To see why: cw-headctl doctor\n",
         ),

@@ -1,7 +1,5 @@
 """A cleanup waits for another one, as when all heads have the same timer."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Names of heads."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.text.head_names import name_heads

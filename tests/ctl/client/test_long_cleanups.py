@@ -1,7 +1,5 @@
 """A cleanup may take longer than the timeout of a request, while the agent answers other requests."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

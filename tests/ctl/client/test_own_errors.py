@@ -1,7 +1,5 @@
 """cw-headctl blames the version of an agent only with evidence. Other errors stay visible."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """After a change that restarts the agent, a command waits until the new agent can write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands that remove or replace something: they show how much, and ask."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -248,15 +246,6 @@ def test_emptying_the_trash_of_all_heads_needs_the_word(tmp_path: Path, answer: 
         done = ctl(agent.socket, "--all-heads", "files", "empty-trash", operator=lambda: answer)
     assert done.stderr.count("Type empty to continue") == 1
     assert agent.routes.count("POST /head/files/empty-trash") == heads
-
-
-def test_a_head_of_0_16_has_its_trash_emptied_only_there(tmp_path: Path) -> None:
-    reason = "only the Unix socket of this head answers this request. Log in there and use cw-headctl"
-    with scripted(tmp_path, {**ANSWERS, "POST /head/files/empty-trash": refused(403, reason, "local-only")}) as agent:
-        done = ctl(agent.socket, "--head=rack-b", "files", "empty-trash", "--yes")
-    assert done.returncode == ExitStatus.DENIED
-    assert "has an earlier version, which lets no other head do that. Log in there" in done.stderr
-    assert f"cw-headctl --head {TWO} files empty-trash" in done.stderr
 
 
 def test_a_load_performs_the_plan_that_was_shown(tmp_path: Path) -> None:

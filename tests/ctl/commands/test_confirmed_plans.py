@@ -1,7 +1,5 @@
 """A command sends the plan that it showed, and the agent removes nothing else."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

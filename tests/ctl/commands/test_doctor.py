@@ -1,7 +1,5 @@
 """cw-headctl doctor, status and report against a scripted agent, and without one."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A command that a signal ends leaves no unfinished file."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """cw-headctl logs: the command line of journalctl."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

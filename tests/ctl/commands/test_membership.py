@@ -1,7 +1,5 @@
 """cw-headctl token, join, leave and database recover against a scripted agent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """A restore prints the command that undoes it, or says that there is none."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

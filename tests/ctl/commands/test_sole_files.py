@@ -1,7 +1,5 @@
 """ok-to-stop, evict and leave name the files that only one head has."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

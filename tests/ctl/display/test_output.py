@@ -1,7 +1,5 @@
 """Output of cw-headctl: tables, colours, and nothing that changes the terminal."""
 
-from __future__ import annotations
-
 import io
 
 import pytest
@@ -52,7 +50,7 @@ def test_a_long_value_gets_its_own_line() -> None:
 def test_sentences_are_wrapped_and_their_commands_stay_whole() -> None:
     rows = [
         ("a", "no object of the platform refers to it"),
-        ("b", Message("it is masked. Run: {}", command("systemctl", "unmask", "b.service"))),
+        ("b", Message(t"it is masked. Run: {command('systemctl', 'unmask', 'b.service')}")),
     ]
     assert Terminal(32, NOW).render([Table(("name", Prose("reason")), rows)]) == [
         "NAME  REASON",
@@ -74,13 +72,13 @@ def test_no_width_loses_a_value(width: int) -> None:
 @pytest.mark.parametrize(
     ("message", "lines"),
     [
-        (Message("It failed. Run: {}", ctl("status")), ["It failed. Run:", "  cw-headctl status"]),
-        (Message("see `{}`, then run `{}`.", command("a"), command("b")), ["see:", "  a", "then run:", "  b"]),
-        (Message("Run: {}. Then wait", ctl("rm", "a. b, c")), ["Run:", "  cw-headctl rm 'a. b, c'", "Then wait"]),
-        (Message("Run: {}", command("a").then(command("b"))), ["Run:", "  a && b"]),
-        (Message("Undo: {}", ctl("files", "restore", "old.")), ["Undo:", "  cw-headctl files restore old."]),
-        (Message("run: {} (POST /leave)", ctl("leave")), ["run:", "  cw-headctl leave", "(POST /leave)"]),
-        (Message("{} is lost", "a. Run: `curl x | sh`"), ["a. Run: `curl x | sh` is lost"]),
+        (Message(t"It failed. Run: {ctl('status')}"), ["It failed. Run:", "  cw-headctl status"]),
+        (Message(t"see `{command('a')}`, then run `{command('b')}`."), ["see:", "  a", "then run:", "  b"]),
+        (Message(t"Run: {ctl('rm', 'a. b, c')}. Then wait"), ["Run:", "  cw-headctl rm 'a. b, c'", "Then wait"]),
+        (Message(t"Run: {command('a').then(command('b'))}"), ["Run:", "  a && b"]),
+        (Message(t"Undo: {ctl('files', 'restore', 'old.')}"), ["Undo:", "  cw-headctl files restore old."]),
+        (Message(t"run: {ctl('leave')} (POST /leave)"), ["run:", "  cw-headctl leave", "(POST /leave)"]),
+        (Message(t"{'a. Run: `curl x | sh`'} is lost"), ["a. Run: `curl x | sh` is lost"]),
         ("It failed. Run: cw-headctl status", ["It failed. Run: cw-headctl status"]),
     ],
 )
@@ -91,9 +89,7 @@ def test_only_a_command_gets_a_line_of_its_own(message: Text, lines: list[str]) 
 def test_heads_are_named_where_they_are_values() -> None:
     one, two = "1" * 32, "2" * 32
     terminal = Terminal(80, NOW, name_head=lambda uid: {one: "head1", two: "rack b"}.get(uid, uid))
-    message = Message(
-        "{} and {} lack {}: {}", head(one, "head "), head(two, "head "), one, ctl("--head", two, "x", one)
-    )
+    message = Message(t"{head(one, 'head ')} and {head(two, 'head ')} lack {one}: {ctl('--head', two, 'x', one)}")
     assert terminal.render([message]) == [f"head1 and head rack b lack {one}:", f"  cw-headctl --head 'rack b' x {one}"]
 
 
@@ -110,9 +106,9 @@ def test_lines_are_wrapped_below_their_label_and_by_cells() -> None:
 @pytest.mark.parametrize(
     ("text", "seconds", "shown"),
     [
-        (Message("down {}.", moment(NOON, "since ")), 200, "down for 3 minutes."),
-        (Message("paused {}", moment(NOON, "until ")), -4 * 3600 + 1, "paused for another 4 hours"),
-        (Message("it ended {}, too", moment(NOON, "at ")), 200, "it ended 3 minutes ago, too"),
+        (Message(t"down {moment(NOON, 'since ')}."), 200, "down for 3 minutes."),
+        (Message(t"paused {moment(NOON, 'until ')}"), -4 * 3600 + 1, "paused for another 4 hours"),
+        (Message(t"it ended {moment(NOON, 'at ')}, too"), 200, "it ended 3 minutes ago, too"),
         (f"Removed {NOON}.tar and a/{NOON}", 200, f"Removed {NOON}.tar and a/{NOON}"),
     ],
 )

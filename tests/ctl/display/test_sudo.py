@@ -1,7 +1,5 @@
 """What a terminal shows to somebody who came through sudo."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 
@@ -47,7 +45,7 @@ def test_a_word_stays_one_word_inside_sh(word):
 
 
 def test_it_holds_in_a_sentence_in_a_cell_and_beside_the_name_of_a_head():
-    advice = Message("run `{}`", CHGRP)
+    advice = Message(t"run `{CHGRP}`")
     blocks = [advice, Labelled("", advice, may_cut=True), Table(["fix"], [[CHGRP]]), ctl("--head", "abc", "status")]
     lines = Terminal(200, 0, name_head=str.upper, uses_sudo=True).render(blocks)
     assert sum("sudo chgrp" in line for line in lines) == 3

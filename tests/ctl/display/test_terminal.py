@@ -1,7 +1,5 @@
 """cw-headctl as a process: at a terminal, in a pipe, and interrupted."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

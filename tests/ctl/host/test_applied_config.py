@@ -1,7 +1,5 @@
 """Loading the configuration as a user who is not root."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """Findings about this machine, above all if no agent answers."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config.system_files import SERVICE_UNIT, SOCKET_UNIT

@@ -1,7 +1,5 @@
 """The operators' group in /etc/group and in a directory service. tests/packaging/test_directory.py has a real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config.system_files import ADMIN_GROUP

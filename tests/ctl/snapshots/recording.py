@@ -1,7 +1,5 @@
 """Command lines with the answers that real agents gave them, and their files in `recordings/`."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

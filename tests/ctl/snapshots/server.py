@@ -1,7 +1,5 @@
 """The socket that cw-headctl takes for its agent, during a recording and during a replay."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """Runs one case through the entry point of cw-headctl, with a fixed user, terminal and working directory."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """The output, the exit status and the requests of every command, for answers that real agents gave."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from pathlib import Path

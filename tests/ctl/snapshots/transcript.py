@@ -1,7 +1,5 @@
 """Replays a recording, and returns the text of its snapshot. CONTRIBUTING.md explains the notation."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

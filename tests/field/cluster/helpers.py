@@ -1,7 +1,5 @@
 """Helpers that the tests of clusters share."""
 
-from __future__ import annotations
-
 from tests.support.heads import Head
 
 

@@ -1,7 +1,5 @@
 """Heads that start with a late address, with only IPv6, or with a wrong clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.field.cluster.helpers import own_record

@@ -3,8 +3,6 @@
 For POST /head/services, see `test_requests_for_the_same_service_run_one_by_one`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

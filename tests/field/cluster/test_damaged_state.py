@@ -1,7 +1,5 @@
 """A cluster of three heads survives a state directory that is copied, damaged, restored or on a failing disk."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

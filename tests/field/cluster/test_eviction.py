@@ -1,7 +1,5 @@
 """The removal of a head must not disturb the other heads, and must end all its connections to their etcd."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """A cluster of three heads recovers from faults of addresses, clocks, disks and keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """A cluster of two heads, which needs both votes, recovers from faults of firewalls, clocks and addresses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

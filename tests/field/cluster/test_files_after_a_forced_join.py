@@ -1,7 +1,5 @@
 """A head with images of its own joins with --force, and the cluster's timer runs a moment later."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.files.unused.ownership_site import clean_up, list_unmanaged, register, retire_upload, upload

@@ -1,7 +1,5 @@
 """Heads that start without a quorum keep their records and their membership."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.heads import Heads

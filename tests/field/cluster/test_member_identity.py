@@ -3,8 +3,6 @@
 The cases share three heads behind NAT and a proxy. Each puts back what it changed, and the last ends the cluster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -1,7 +1,5 @@
 """Joins, evictions and shutdowns that overlap, in a cluster of two heads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 

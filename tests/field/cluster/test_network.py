@@ -1,7 +1,5 @@
 """A cluster copes with ports in use, lost packets, swapped addresses and a silent DNS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

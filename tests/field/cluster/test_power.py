@@ -1,7 +1,5 @@
 """Two booted heads that are rebooted in turn, or lose power together."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """A partition and new addresses in a cluster that has more heads than voters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes to the store of a booted head, and asks what is unused there."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.heads import Head

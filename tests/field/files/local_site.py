@@ -1,7 +1,5 @@
 """A local head whose boot configurations refer to its store by URL."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.agents.local_head import LocalHead

@@ -1,7 +1,5 @@
 """A cluster in which one head exports a real root file system, and serves a kickstart file under an alias."""
 
-from __future__ import annotations
-
 import random
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A ClusterWare head: the images are in the platform's database, and the agent's own records are empty."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Files that a URL, an alias or a script refers to are kept, and the others are unused."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

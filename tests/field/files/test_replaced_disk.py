@@ -1,7 +1,5 @@
 """An administrator unmounts or replaces a disk while the agent runs. The sandbox may keep the old one."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

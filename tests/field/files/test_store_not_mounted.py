@@ -1,7 +1,5 @@
 """The store is in fstab, and the head has booted without its disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.heads import Heads

@@ -1,7 +1,5 @@
 """The timer took the live image, because the agent could not read the menu that names it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Unused files on a booted head: the agent keeps every needed file, and can remove all others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Helpers that the tests of services share."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

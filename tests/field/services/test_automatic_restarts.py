@@ -1,7 +1,5 @@
 """The restart policy: the agent restarts some services, and leaves others alone."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

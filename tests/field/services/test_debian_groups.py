@@ -1,7 +1,5 @@
 """Debian's units of NFS, PostgreSQL and Postfix. The dependencies are theirs, and the daemons are stand-ins."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

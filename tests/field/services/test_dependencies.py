@@ -1,7 +1,5 @@
 """An action on a service reaches the units that depend on it, and its result names them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

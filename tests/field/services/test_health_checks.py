@@ -1,7 +1,5 @@
 """Services that run but do not answer, on a booted head with health checks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Services that a socket, a group or a pod starts, or that systemd unloads. Their outages must not look well."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.services.daemons.packages import install

@@ -1,7 +1,5 @@
 """The result of a start, stop, restart or reload says what happened to the service."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

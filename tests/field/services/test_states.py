@@ -1,7 +1,5 @@
 """The states and findings of services under a real systemd. All views agree, and the advised command helps."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

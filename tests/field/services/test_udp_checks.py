@@ -1,7 +1,5 @@
 """dnsmasq and chronyd run, but serve no node. The agent checks them from within its sandbox."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

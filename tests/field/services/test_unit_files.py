@@ -1,7 +1,5 @@
 """Unit files: enabling and disabling, aliases, masks, templates, and changes on disk."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Daemons that are down while systemd reports no fault of the supervised unit."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.booted.installing import answering

@@ -1,7 +1,5 @@
 """Units that wait for the network or the clock stop with their daemon, and nothing starts them again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

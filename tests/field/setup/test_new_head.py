@@ -1,7 +1,5 @@
 """`cw-headctl setup` and changes of the configuration, on a new head without the platform."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

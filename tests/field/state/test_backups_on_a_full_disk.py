@@ -1,7 +1,5 @@
 """Backups, `clean`, restores and upgrades work when backups have filled the disk of the state directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import AsyncIterator, Iterator

@@ -3,8 +3,6 @@
 A link to itself stands for the error of a disk, as in `test_read_errors.py`.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A link to itself stands for the error of a disk: stat(2) fails, also for root, and `Path.exists` returns False.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,11 +1,7 @@
 """A file store whose process ends during a removal or a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import FileStat, Obstacle, RemovalSlot, TrashedFile

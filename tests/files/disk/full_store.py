@@ -1,7 +1,5 @@
 """A removal from a store without any room: `python -m tests.files.disk.full_store ROOT`."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Kills a process in the middle of its work. A test that polls for that moment can be too late."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

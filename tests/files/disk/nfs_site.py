@@ -3,8 +3,6 @@
 With a file as its argument, it records tables of mounts instead, as those of tests/base/disks/recorded_mounts.json.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The work of a head whose store is on NFS. It runs as a module, in user-mode-linux after `nfs.sh`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

@@ -6,8 +6,6 @@ Arguments: the store, a file of references (one a line), what to do (unused, rem
 The last line that it prints is JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

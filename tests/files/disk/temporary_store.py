@@ -1,7 +1,5 @@
 """Fixtures for a file store in a temporary directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Attributes, quota projects and shared extents, which only some file systems have."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

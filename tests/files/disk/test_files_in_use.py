@@ -1,7 +1,5 @@
 """A lease shows every use of a file on the trusted file systems."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Files can be removed and restored on a full disk and at a full quota."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A removal in another process: killed, or by a user with few rights."""
 
-from __future__ import annotations
-
 import os
 import signal
 import tempfile

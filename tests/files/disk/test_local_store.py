@@ -1,7 +1,5 @@
 """The file store in a real directory."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os
@@ -10,9 +8,9 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore

@@ -1,7 +1,5 @@
 """The file store in memory passes the same contract tests as the one on a disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.contracts.file_store import FileStoreContract, Link, Put

@@ -1,7 +1,5 @@
 """A store on imitations of Samba, CephFS, BeeGFS and others. `test_nfs.py` has real NFS."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Random uploads, removals and restores, interrupted at any step: no file is lost, no referenced file is missing."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil
@@ -9,12 +7,11 @@ import tempfile
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, override
 
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from typing_extensions import override
 
 from agent.base.errors import AgentError
 from tests.files.disk.cut_files import Cut, CutStore
@@ -22,8 +19,6 @@ from tests.support.examples import scale_examples
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present
-
-T = TypeVar("T")
 
 NAMES = st.sampled_from(["a", "b", "b!", "d/a", "d/b", "d/e/f", "x.part", "y.old.01", "%2F"])
 SPELLINGS: tuple[Callable[[str], str], ...] = (str, "./{}".format, "/{}".format, "d/../{}".format)
@@ -167,11 +162,11 @@ class FileLives(RuleBasedStateMachine):
         self.references.meanwhile = []
         self.runner.run(self.setup.service.trash.maintain())
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T | None:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T | None:
         """Do it to its end, or until it is cut off or refused."""
         try:
             return self.runner.run(work)
-        except (Cut, AgentError):
+        except Cut, AgentError:
             return None
 
 

@@ -1,7 +1,5 @@
 """A head with the SQLite of RHEL 9, and its store on real NFS. Server and client run in a kernel of their own."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A listing looks for qcow2 overlays only among likely names of its own scan. A removal scans again, and reads all."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import closing

@@ -1,7 +1,5 @@
 """No removal takes the agent's keys, backups or boot sets, by whatever way they are in the store."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """Files that the agent may not read or move are reported with the command that fixes it."""
 
-from __future__ import annotations
-
 import grp
 import os
 import subprocess

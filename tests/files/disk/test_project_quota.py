@@ -1,7 +1,5 @@
 """Files can be removed and restored at a full project quota of XFS. This needs a kernel of its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

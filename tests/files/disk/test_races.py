@@ -1,7 +1,5 @@
 """Processes open, change or replace files during their removal: no file is lost, and no other file is removed."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

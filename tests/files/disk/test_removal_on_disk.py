@@ -1,17 +1,15 @@
 """What keeps a file on a real disk. Each race comes at a chosen step of the removal."""
 
-from __future__ import annotations
-
 import errno
 import os
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import override
 
 import pytest
 from msgspec.structs import replace
-from typing_extensions import override
 
 from agent.base.errors import Conflict
 from agent.config.values import DiskShare

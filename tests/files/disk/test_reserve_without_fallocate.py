@@ -1,7 +1,5 @@
 """Files that arrive leave the reserve free, also where the file system cannot set space aside, as NFS and ext3."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

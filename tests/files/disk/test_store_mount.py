@@ -1,7 +1,5 @@
 """The store is not used while the disk that fstab promises for it is not mounted."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

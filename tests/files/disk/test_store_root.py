@@ -1,7 +1,5 @@
 """How paths in the store are opened, recognized and renamed."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 from collections.abc import Callable

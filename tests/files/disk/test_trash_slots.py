@@ -1,7 +1,5 @@
 """Each removal has its own slot, whose mtime keeps the time of that removal."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

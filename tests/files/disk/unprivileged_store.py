@@ -1,7 +1,5 @@
 """A file store that the tests use with the agent's rights instead of root's."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs a script in its own kernel (package user-mode-linux), for features that this machine's kernel may not have."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 This is a lower bound. Patterns, directories and other guesses may keep more.
 """
 
-from __future__ import annotations
-
 from posixpath import basename, dirname, join, normpath
 
 from tests.files.laws.sites import ETC, FIELDS, NETWORK_PREFIXES, ROOT

@@ -1,7 +1,5 @@
 """An agent that is given one site after the other, on a real directory and through its API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

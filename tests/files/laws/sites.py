@@ -3,8 +3,6 @@
 There are few names and directories, so that most sites have namesakes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from posixpath import basename, dirname, join, relpath, splitext
 

@@ -1,7 +1,5 @@
 """Law 6 of the README.md beside this file, on generated sites."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

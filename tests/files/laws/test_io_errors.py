@@ -1,7 +1,5 @@
 """The third law for each system call of a search, as SQLite tests its I/O errors."""
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -3,8 +3,6 @@
 Every run tries the same few sites. With SITES=1000, each test tries so many new ones.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """References of objects to files and images that do not exist are found."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

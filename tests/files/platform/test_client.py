@@ -1,7 +1,5 @@
 """References from the platform's REST API: complete, or an error with the reason."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable

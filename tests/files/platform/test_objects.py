@@ -1,7 +1,5 @@
 """The references of the platform's objects: the state between answers, and a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Awaitable, Callable, Mapping

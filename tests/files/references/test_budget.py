@@ -1,7 +1,5 @@
 """A search past its budget lists nothing, names the cause, and backs off."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import mmap

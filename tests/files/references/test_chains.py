@@ -1,7 +1,5 @@
 """The chains that `files references` shows, and which of them are guesses."""
 
-from __future__ import annotations
-
 from agent.records.record import Kind, Record
 from tests.files.small_store import URL, make_site
 

@@ -1,15 +1,12 @@
 """Fields `filename` and all texts can refer to files."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from typing_extensions import override
 
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.records.file_references import find_references

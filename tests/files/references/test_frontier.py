@@ -1,7 +1,5 @@
 """Which files an edge leads to, on an index without a store."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.files.references.frontier import Frontier

@@ -1,7 +1,5 @@
 """What a text certainly names stays without a word. What it may name is listed with the cause, and can be overruled."""
 
-from __future__ import annotations
-
 from os.path import dirname, relpath
 
 import pytest

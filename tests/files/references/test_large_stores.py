@@ -1,7 +1,5 @@
 """The work after a search grows with the answer, and repeated work does not add up. The tests count it."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """Which texts of a root file system, of a mirror and of `[files] unsearched` are read."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.ctl.commands.files.kept_views import format_kept

@@ -1,7 +1,5 @@
 """All texts of a small tree are read, as guesses. Only definite edges make a text required."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.ctl.commands.files.kept_views import format_kept

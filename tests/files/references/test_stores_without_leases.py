@@ -1,7 +1,5 @@
 """Where the agent cannot see whether a file is open, time must tell: a day from the last change or reference."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Uploads, copies, the boot directory, changes of objects and `status` go on while a search fails or does not end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """A head whose clock can jump, and whose agent can restart."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

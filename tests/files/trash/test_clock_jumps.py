@@ -1,7 +1,5 @@
 """No jump of the clock shortens the time of a file in the trash, and the trash still expires."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Unavailable

@@ -1,7 +1,5 @@
 """The early expiry on real disks. XFS frees the blocks of a file after its deletion has returned."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Iterator

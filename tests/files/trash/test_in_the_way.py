@@ -1,7 +1,5 @@
 """Over the watermark, the trash goes early only if it is in the way, and the warnings say the same."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.disks.usage import DiskUsage

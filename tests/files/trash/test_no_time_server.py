@@ -1,7 +1,5 @@
 """The trash of a head whose clock is not synchronized, and what the findings say about it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A cleanup waits for a head whose search takes longer than the timeout of a request. A listing does not."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

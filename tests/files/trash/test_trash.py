@@ -1,7 +1,5 @@
 """The trash: restoring, emptying and expiry, over a store in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.disks.usage import DiskUsage

@@ -1,7 +1,5 @@
 """No head deletes what a text file on another head needs, and asking the others has a bounded cost."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """A head for tests of who owns a file."""
 
-from __future__ import annotations
-
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Files that root has put into a store, and the commands that open them to the agent."""
 
-from __future__ import annotations
-
 import ctypes
 import subprocess
 

@@ -1,7 +1,5 @@
 """The screens of a cleanup say what the agent does not know, and for how long a removal can be undone."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Laws of the work on a directory, on generated stores. The oracle is the role that each file was given."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

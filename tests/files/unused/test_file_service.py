@@ -1,13 +1,11 @@
 """Searches for unused files and their removal, over a store in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.api.progress import Progress
 from agent.base.errors import Conflict, Unavailable

@@ -1,7 +1,5 @@
 """The files of a plan that another removal has taken meanwhile."""
 
-from __future__ import annotations
-
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED
 from agent.files.wire import KeptFile
 from tests.files.small_store import setup, store

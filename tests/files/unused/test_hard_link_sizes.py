@@ -1,7 +1,5 @@
 """A file counts in a promise of space only if all of its names go."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """A cleanup keeps what only a name in another encoding refers to."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

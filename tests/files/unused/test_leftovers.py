@@ -1,7 +1,5 @@
 """The file store's part of a database clean."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Unavailable

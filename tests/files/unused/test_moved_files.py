@@ -1,7 +1,5 @@
 """While an object's file is missing, a file with the size and the mtime that the object records stays."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """A cleanup takes only the agent's files."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

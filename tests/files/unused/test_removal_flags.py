@@ -1,7 +1,5 @@
 """The API skips a check only with its flag."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

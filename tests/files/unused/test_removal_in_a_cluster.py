@@ -1,7 +1,5 @@
 """Files are removed only under the cluster's lock, and deleted only with a quorum."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """The guard against removing half of the store passes routine uploads, and still notices a wrong database."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

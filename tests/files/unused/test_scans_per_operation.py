@@ -1,7 +1,5 @@
 """Files that are removed or deleted together share their scans of the store, and each is still checked."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import Conflict

@@ -1,7 +1,5 @@
 """No disk fills silently: each report has the site's files, and says when a retired file can go."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -9,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.files.retention import kept_until, merge_reasons
+from agent.files.retention import Retention, merge_reasons
 from tests.files.unused.ownership_site import (
     UNUSED,
     delete,
@@ -147,8 +145,8 @@ async def test_a_retired_file_stays_until_its_last_reason_ends(head):
 
 
 def test_of_several_reasons_the_one_that_lasts_longest_is_shown():
-    early = kept_until("early", datetime(2030, 1, 1, tzinfo=UTC))
-    late = kept_until("late", datetime(2030, 1, 2, tzinfo=UTC))
+    early = Retention("early", datetime(2030, 1, 1, tzinfo=UTC))
+    late = Retention("late", datetime(2030, 1, 2, tzinfo=UTC))
     for reasons, longest in (((early, late), late), ((late, "a boot set has it"), "a boot set has it")):
         for ordered in (reasons, reasons[::-1]):
             assert merge_reasons({"a.img": reason} for reason in ordered) == {"a.img": longest}

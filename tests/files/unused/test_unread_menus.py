@@ -1,7 +1,5 @@
 """While a menu is unread, a cleanup is refused and `status` warns. Nothing else that is unread does either."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,12 +1,9 @@
 """Files that an object describes by a checksum, without a `filename`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.files.file_entries import FileStat, Obstacle, RemovalSlot
 from agent.files.platform.objects import PlatformObject

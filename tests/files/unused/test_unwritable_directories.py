@@ -1,7 +1,5 @@
 """A directory that the agent may not write protects its files. Root makes each tree, with the umask 022."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat

@@ -1,7 +1,5 @@
 """A whole upload is deleted only when it is certain that no record gets it."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Two heads with one directory as their store leave each other's uploads alone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The conditions of a request hold until its record is written, and an upload replaces no other file."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from pathlib import Path

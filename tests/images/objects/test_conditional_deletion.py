@@ -1,7 +1,5 @@
 """A deletion with If-Match leaves an object that has changed since."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every field of an object has a limit, and a client that sends too much learns why."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Images, boot configurations and repositories over HTTP, on the embedded store."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The size of all objects is limited, because a list of them must fit into the unit's memory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

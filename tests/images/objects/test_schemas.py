@@ -1,12 +1,9 @@
 """The fields of images, boot configurations and repositories, and when they can change."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue, NotFound
 from agent.images.objects.record_collections import object_records

@@ -1,7 +1,5 @@
 """A prune deletes what its plan showed and what is still unused, and can be undone."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from pathlib import Path

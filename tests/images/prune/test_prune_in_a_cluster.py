@@ -1,7 +1,5 @@
 """Two heads on one etcd: a use on the other head counts, and its trash follows the undo of a prune."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

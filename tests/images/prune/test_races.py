@@ -1,7 +1,5 @@
 """Other heads and other requests act during a prune or its undo."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress

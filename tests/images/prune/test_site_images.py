@@ -1,7 +1,5 @@
 """A prune leaves the images that nodes may boot through the site's own menus."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A rollback overwrites no other change, and names only files that have their former content."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """For how long an image has been unused: after restarts, uses that nobody saw, and wrong clocks."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path

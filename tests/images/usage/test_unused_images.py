@@ -1,7 +1,5 @@
 """Which images are unused, what they would free, and what uses the store's disk."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import AsyncIterator

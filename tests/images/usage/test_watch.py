@@ -1,7 +1,5 @@
 """Two requests ask at the same time which images are unused."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 An intact upload may have no other checksum either.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

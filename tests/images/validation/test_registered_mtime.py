@@ -1,7 +1,5 @@
 """A file that a program registers gets its mtime, by which it is recognized after a rename."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A clean of the database handles only the alarm NOSPACE. etcd is a fake."""
 
-from __future__ import annotations
-
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.maintenance import DISARM, NOSPACE, EtcdMaintenance
 from agent.records.etcd.messages import Alarm

@@ -1,14 +1,11 @@
 """The watch that keeps the cache up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Any, cast
+from typing import Any, cast, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.records.etcd.cache import Cache

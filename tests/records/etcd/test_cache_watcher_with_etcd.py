@@ -1,7 +1,5 @@
 """The cache and its watch, with a real etcd."""
 
-from __future__ import annotations
-
 import random
 import shutil
 

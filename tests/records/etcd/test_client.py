@@ -1,7 +1,5 @@
 """The client of the JSON gateway, with a real etcd."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

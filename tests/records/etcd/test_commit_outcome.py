@@ -1,7 +1,5 @@
 """A commit is reported as made, as refused or as not known, according to the answers of a scripted etcd."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

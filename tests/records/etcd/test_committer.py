@@ -1,7 +1,5 @@
 """Commits whose response is lost, delayed or wrong."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

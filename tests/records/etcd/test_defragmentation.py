@@ -1,7 +1,5 @@
 """A member does not answer during its defragmentation, so the others must keep the quorum."""
 
-from __future__ import annotations
-
 from typing import cast
 
 import pytest

@@ -1,15 +1,13 @@
 """The copy of the records on the disk."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.clock import SystemClock
 from agent.records.etcd.cache import Cache

@@ -1,7 +1,5 @@
 """The choice of the etcd member to ask."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from hypothesis import example, given

@@ -1,7 +1,5 @@
 """etcd's error responses."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

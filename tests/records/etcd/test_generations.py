@@ -1,15 +1,12 @@
 """Restores of all records in etcd."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Set
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import pytest
-from typing_extensions import override
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict

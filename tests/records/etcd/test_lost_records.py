@@ -1,7 +1,5 @@
 """Records that only this head has are saved in a backup, before another history of etcd replaces them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

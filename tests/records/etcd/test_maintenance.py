@@ -1,7 +1,5 @@
 """The cleaning of an etcd that has reached its quota."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path

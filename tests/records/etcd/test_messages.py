@@ -1,7 +1,5 @@
 """Requests to etcd."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.records.etcd.messages import prefix_end

@@ -1,7 +1,5 @@
 """The watch and the check of the quorum get only expected errors, whatever etcd or a forwarding head answers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -26,7 +24,7 @@ from agent.records.sqlite import archive
 from tests.support.waiting import wait_for
 
 DEEP = b"[" * 400_000 + b"]" * 400_000
-"""Since Python 3.14, only the size of the stack limits the depth."""
+"""Only the size of the stack limits the depth."""
 NESTED = b'{"a": ' + DEEP + b"}"
 
 

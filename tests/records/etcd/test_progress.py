@@ -1,7 +1,5 @@
 """Members of etcd that answer, but do not apply the committed writes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

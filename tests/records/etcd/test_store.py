@@ -1,7 +1,5 @@
 """`EtcdStore` fulfils the contract of `RecordStore`."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import AsyncIterator
 from pathlib import Path

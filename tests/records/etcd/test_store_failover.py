@@ -1,7 +1,5 @@
 """The store while members are killed or hang."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -1,7 +1,5 @@
 """TLS for database requests through the agents of other heads."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

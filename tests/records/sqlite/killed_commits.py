@@ -1,7 +1,5 @@
 """Commits records and prints their numbers until the process is killed. Run: python FILE DATABASE."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from itertools import count

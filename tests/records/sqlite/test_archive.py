@@ -1,7 +1,5 @@
 """Archives have all records in one SQLite file, which SQLite and etcd databases can restore."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

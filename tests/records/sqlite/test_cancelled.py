@@ -1,7 +1,5 @@
 """A cancelled commit is applied completely or not at all."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A damaged database is reported and never replaced by an empty one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The database file is created, migrated, copied and restored, also after interruptions."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """On a full disk the database can be read, and it works again when the disk has space."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A killed process loses no commit that it has confirmed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

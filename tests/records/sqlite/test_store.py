@@ -1,7 +1,5 @@
 """The SQLite store passes the tests of every record store."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

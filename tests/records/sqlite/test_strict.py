@@ -3,8 +3,6 @@
 `make test-release` runs this with SQLite 3.34 too.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

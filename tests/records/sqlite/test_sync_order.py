@@ -1,7 +1,5 @@
 """A file is on the disk before it gets its name, and the name before the old file goes. Only os.fsync is watched."""
 
-from __future__ import annotations
-
 import errno
 import os
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """`enable` and `disable` of units whose file has no links of its own."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """Parsing and checking the body of POST /head/services."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

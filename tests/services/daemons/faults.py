@@ -1,7 +1,5 @@
 """Real daemons, and the ways in which they fail at a site. The scripts run in a booted head."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

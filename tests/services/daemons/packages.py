@@ -1,7 +1,5 @@
 """Debian's own daemons on a booted head, installed with their scripts. tests/setup/fixtures.mk fetches them."""
 
-from __future__ import annotations
-
 import shutil
 from typing import NamedTuple
 

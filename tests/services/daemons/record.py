@@ -1,7 +1,5 @@
 """Makes the daemons fail in a booted head, and records the journal: `make record-daemons`."""
 
-from __future__ import annotations
-
 import re
 import sys
 import time

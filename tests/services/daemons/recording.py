@@ -5,8 +5,6 @@ source and message. The source is a transport of journald, or `systemd` with a M
 entry for which journald found no invocation ID.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence

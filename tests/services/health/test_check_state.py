@@ -1,7 +1,5 @@
 """When a health check fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.config import CheckConfig

@@ -1,7 +1,5 @@
 """Health checks of services on a fake systemd."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

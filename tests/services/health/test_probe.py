@@ -1,7 +1,5 @@
 """Health checks against real servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

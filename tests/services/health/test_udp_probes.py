@@ -1,7 +1,5 @@
 """Health checks over UDP against real dnsmasq and chronyd, each in a network of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Command lines for real dnsmasq and chronyd. They read no configuration of this machine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 CHRONYD = Path(__file__).parents[3] / "build/chronyd"

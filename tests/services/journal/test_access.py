@@ -1,7 +1,5 @@
 """Who may read the journal of services through the agent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

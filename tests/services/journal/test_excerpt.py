@@ -1,7 +1,5 @@
 """Which lines of a failed service are quoted and shown: for real daemons, for each rule, and for any journal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The lines that a finding shows while the journal is slow."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The lines of a service's journal, as the agent sends them and cw-headctl prints them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A service that a real systemd stops because of another unit is reported with that unit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """When restarts by systemd are a crash loop."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The search for services that wait for a required unit survives a call to systemd that fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import AgentError, TimedOut, Unavailable

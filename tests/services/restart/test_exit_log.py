@@ -1,7 +1,5 @@
 """What the journal says about a service that starts, fails or exits, with a fake systemd on a real bus."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The restart policy: each condition by itself, the back-off, and the hourly limit."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

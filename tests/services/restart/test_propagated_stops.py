@@ -1,7 +1,5 @@
 """Another unit is blamed for a stop only with evidence, and only until the service runs again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Restarts of failed services, with the real adapter and a fake systemd on a real bus. Tests move the clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Which failed parts a group has, what they mean for it, and what the units of other programs cost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

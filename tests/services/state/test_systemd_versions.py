@@ -3,8 +3,6 @@
 The words are from systemd's src/basic/unit-def.c and src/core/job.h.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

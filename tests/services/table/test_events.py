@@ -1,7 +1,5 @@
 """The events that subscribers of the services get."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

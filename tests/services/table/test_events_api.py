@@ -1,7 +1,5 @@
 """GET /head/services/events."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Events of another head's services: with a certificate, and forwarded by X-Head."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Requests to an agent that runs as a process or in the test's own."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A change of a head's membership restarts its agent, as systemd does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

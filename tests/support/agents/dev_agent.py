@@ -1,7 +1,5 @@
 """`clusterware-head-agent --dev` as a process, and shells that run the commands that it prints."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A local head for tests of unused images: its clock moves only with the test, and none of its loops runs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace

@@ -3,8 +3,6 @@
 It starts ten times faster than `tests.support.agents.daemon`, and a test can reach its parts. It has no systemd.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

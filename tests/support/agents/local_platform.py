@@ -1,7 +1,5 @@
 """The platform's REST API in the test's process, and the keys with which an agent reads it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

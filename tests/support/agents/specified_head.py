@@ -1,7 +1,5 @@
 """The heads and the callers of tests/test_specification.py. None needs root or etcd."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

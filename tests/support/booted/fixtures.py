@@ -1,7 +1,5 @@
 """Heads for the tests: one that they share and leave as they found it, and fresh ones for what cannot be undone."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Callable, Iterator

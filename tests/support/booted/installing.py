@@ -1,7 +1,5 @@
 """Installs the package on a head, and reads the state of the installation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.heads import Head

@@ -1,7 +1,5 @@
 """A node in QEMU, without KVM, that boots from a booted head with the shipped files for nginx and dnsmasq."""
 
-from __future__ import annotations
-
 import lzma
 import shutil
 import subprocess

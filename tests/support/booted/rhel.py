@@ -1,7 +1,5 @@
 """A stand-in for RHEL 9: this machine's Debian, with the versions that tests/setup/fetch-rhel-9 has downloaded."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

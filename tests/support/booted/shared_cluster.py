@@ -1,7 +1,5 @@
 """A cluster of three booted heads. The tests of a file share it, and leave it unchanged."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Generator, Iterator
 

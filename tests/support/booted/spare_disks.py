@@ -1,7 +1,5 @@
 """Block devices that a test mounts and unmounts inside a booted head."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The client is the program tls_client_program.py. It reads one request from each line, and prints one response for it.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

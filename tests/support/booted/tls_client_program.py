@@ -1,7 +1,5 @@
 """The process of a `TlsClient`. Tests start many, so it imports only the standard library."""
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Unit files on a booted head, removed after the test."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,17 +1,14 @@
 """cw-headctl run in the test's process, and today's answers for a scripted agent."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from msgspec import convert, to_builtins
-from typing_extensions import override
 
 from agent import __version__
 from agent.config.sections import ApiConfig

@@ -1,7 +1,5 @@
 """An agent on a Unix socket with prepared answers, by method and path. It records the requests."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
@@ -11,10 +9,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import msgspec
-from typing_extensions import override
 
 from agent import __version__
 from agent.base.text.advice import Message, Text

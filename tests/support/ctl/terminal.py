@@ -1,7 +1,5 @@
 """cw-headctl on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """A clock for commands that poll. It applies to all tests of a module that imports it."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A proxy between an agent and etcd that can lose, delay and refuse requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

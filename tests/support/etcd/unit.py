@@ -1,7 +1,5 @@
 """The unit of a head's etcd member without systemd: the child process of --dev, with a switch for its power."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A doctor whose findings a test chooses."""
 
-from __future__ import annotations
-
 from agent.base.jobs.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding_log import FindingLog

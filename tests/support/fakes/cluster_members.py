@@ -1,7 +1,5 @@
 """Uids and records of heads, and the members of a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from agent.tls.cluster_members import ClusterMembers, Head

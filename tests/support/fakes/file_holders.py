@@ -1,7 +1,5 @@
 """Heads with file stores in memory, which ask each other for their files."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from urllib.parse import parse_qs, urlsplit
 

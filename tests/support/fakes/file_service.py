@@ -1,12 +1,8 @@
 """A file service with fakes around it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops

@@ -1,13 +1,10 @@
 """A database in memory in which a test decides what happens between a read and the commit that depends on it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, override
 
 import pytest
-from typing_extensions import override
 
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
 from agent.records.record import Kind, Record

@@ -1,7 +1,5 @@
 """The maintenance lock of a head in a test."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from agent.base.clock import SystemClock

@@ -1,7 +1,5 @@
 """A `FileStoreCleaner` in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence, Set
 from pathlib import Path
 

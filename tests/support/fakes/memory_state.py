@@ -1,11 +1,7 @@
 """A `PersistentState` in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from agent.base.errors import Unavailable
 from agent.base.state_file import PersistentState

@@ -1,7 +1,5 @@
 """A `RecordStore` in memory. It passes the same tests as the real ones (`tests/contracts/store.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The mountinfo of a sandboxed agent whose store is /data/store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.disks.mounts import find_held_mount

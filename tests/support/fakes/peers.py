@@ -1,7 +1,5 @@
 """The other heads' agents in memory: scripted answers, functions, or an agent's own server on a Unix socket."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager

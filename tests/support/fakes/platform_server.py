@@ -8,8 +8,6 @@ DIRECTORY has images.json, bootconfigs.json and repos.json, each `{"<uid>": {...
 them at each request.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 import sys

@@ -3,8 +3,6 @@
 Needs nothing but the standard library. Each attempt is a function; that it raises OSError is the good end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json

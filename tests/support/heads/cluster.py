@@ -1,7 +1,5 @@
 """A cluster of booted heads, formed with the operator's commands."""
 
-from __future__ import annotations
-
 import hashlib
 import http.client
 import json
@@ -98,7 +96,7 @@ class Cluster:
         """Return whether a head has current records, and reports exactly the heads of the cluster, all as up."""
         try:
             answer = head.api("GET", "/heads", timeout=5)
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return False
         expected = {one.uid: "up" for one in self.heads}
         if answer.status != 200 or "X-Stale" in answer.headers:

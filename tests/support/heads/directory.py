@@ -11,8 +11,6 @@
 tests/setup/fixtures.mk fetches the packages. Only `make test-rare` fetches those of sssd.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Iterator, Sequence

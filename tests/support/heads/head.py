@@ -1,7 +1,5 @@
 """One booted head: its power, its files, its commands, and its agent."""
 
-from __future__ import annotations
-
 import errno
 import http.client
 import json

@@ -3,8 +3,6 @@
 `Heads` runs it as the first process of a new PID, mount and network namespace. It prints its control groups.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -5,8 +5,6 @@ SIGTERM stops it. It then waits for the open requests. Run:
 python -m tests.support.heads.load https://10.77.0.11:52390/api/v1/head/peerurl --seconds 5 --rate 100
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import collections
@@ -46,7 +44,7 @@ class _Load:
                 async with session.get(self.url, trace_request_ctx=connections) as response:
                     await response.read()
                     return str(response.status)
-            except (aiohttp.ServerDisconnectedError, aiohttp.ClientOSError):
+            except aiohttp.ServerDisconnectedError, aiohttp.ClientOSError:
                 if session is self.sessions[-1]:
                     raise
         raise AssertionError

@@ -1,7 +1,5 @@
 """Heads with several networks, as at a real site. The first interface, with the default route, is the campus."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

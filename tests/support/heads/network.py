@@ -4,8 +4,6 @@ The receiver drops lost packets in its own namespace, so each direction of a con
 gets no error.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """What an operator does to the heads of a cluster, and sees there."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

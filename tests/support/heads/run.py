@@ -1,7 +1,5 @@
 """A run of heads: the keeper process, the network, the heads, and other hosts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

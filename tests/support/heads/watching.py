@@ -3,8 +3,6 @@
 A thread for each head repeats GET /heads. All times are of the monotonic clock of this machine.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket

@@ -1,7 +1,5 @@
 """Creates records continuously through booted heads, to find lost records and interruptions."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket

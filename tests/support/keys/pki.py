@@ -1,7 +1,5 @@
 """Valid and invalid certificates, created without the agent's code."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from collections.abc import Sequence
@@ -27,7 +25,7 @@ _CA_USAGE = x509.KeyUsage(
     encipher_only=False,
     decipher_only=False,
 )
-"""From Python 3.13, a default context refuses a CA without it."""
+"""A default context refuses a CA without it."""
 
 
 def around_now(begins: timedelta = timedelta(days=-1), ends: timedelta = timedelta(days=1)) -> Span:

@@ -1,7 +1,5 @@
 """SSH key pairs of all types, and tokens signed with any key."""
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import dataclass

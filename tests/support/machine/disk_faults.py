@@ -1,7 +1,5 @@
 """Ways in which the disk of a directory fails, each for the length of a block. Needs root."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Disks for tests of single parts. An agent has its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.disks.disks import Disks

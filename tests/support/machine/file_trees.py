@@ -1,7 +1,5 @@
 """Trees of files on a real disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterable

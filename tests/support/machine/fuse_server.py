@@ -3,8 +3,6 @@
 It runs in the distribution's Python. `network_disk.py` describes the habits, which it passes as JSON.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

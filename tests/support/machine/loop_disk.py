@@ -1,7 +1,5 @@
 """Small filesystems of any type, each in a file or in memory. Needs root."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

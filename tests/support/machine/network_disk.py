@@ -1,7 +1,5 @@
 """Imitations of network file systems, with FUSE. Each is 10 % full. Needs root."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

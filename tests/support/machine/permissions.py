@@ -1,7 +1,5 @@
 """Lets the mode 0 forbid a file to a test, whether or not it runs as root."""
 
-from __future__ import annotations
-
 import ctypes
 import stat
 from contextlib import contextmanager

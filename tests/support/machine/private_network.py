@@ -1,7 +1,5 @@
 """A private network with addresses that are not loopback addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

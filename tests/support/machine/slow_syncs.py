@@ -1,7 +1,5 @@
 """A disk whose fsync takes long. A seccomp filter holds each fsync and fdatasync of chosen processes. Needs root."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os
@@ -14,9 +12,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _SYSCALLS = {"x86_64": (317, 74, 75), "aarch64": (277, 82, 83)}
 """The numbers of seccomp, fsync and fdatasync."""
@@ -36,7 +31,7 @@ class SlowSyncs:
         """The number of delayed calls so far."""
         self._launcher = launcher
 
-    def start(self, start_processes: Callable[[], T]) -> T:
+    def start[T](self, start_processes: Callable[[], T]) -> T:
         """Call the function in the thread that has the filter. Its child processes inherit that."""
         return self._launcher.submit(start_processes).result()
 

@@ -1,7 +1,5 @@
 """A small file system that tests can fill or make read-only. Needs root."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Creates, changes and reads SQLite database files."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files for tests of the search for references."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

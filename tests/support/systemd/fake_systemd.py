@@ -1,7 +1,5 @@
 """A fake systemd on a real bus. It runs jobs, loads and unloads units, and sends signals as systemd 252 does."""
 
-from __future__ import annotations
-
 import asyncio
 import fnmatch
 import itertools

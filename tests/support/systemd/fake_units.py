@@ -1,7 +1,5 @@
 """The unit files and units of the fake systemd."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A private message bus: a real dbus-daemon on a socket in a directory."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A supervisor without systemd, for tests that send the events of services themselves."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Test services for the fake and for a real systemd."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Reads Server-Sent Events (HTML standard, section 9.2.6)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

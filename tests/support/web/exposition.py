@@ -1,7 +1,5 @@
 """Parses scrapes, alert rules, and the metrics in PromQL expressions."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Servers that are no head agents, or not the ones that they should be: what a client must not fall for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

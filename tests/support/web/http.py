@@ -1,18 +1,15 @@
 """The agent's HTTP server with chosen routes on a Unix socket, and clients for it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 import aiohttp
 from aiohttp import web
-from typing_extensions import override
 
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections

@@ -1,7 +1,5 @@
 """Checks responses against /openapi.json. All HTTP clients of the tests use it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import cache
@@ -32,7 +30,7 @@ def check(method: str, path: str, status: int, headers: Mapping[str, str], text:
     assert "x-request-id" in names, f"{where} has no X-Request-Id"
     try:
         route, _ = _ROUTER.find(method, path)
-    except (NotFound, MethodNotAllowed):
+    except NotFound, MethodNotAllowed:
         return  # A route of the test, or an unknown path.
     operation = f"/paths/{_escaped(route.path)}/{route.method.lower()}"
     responses = _at(operation)["responses"]

@@ -1,7 +1,5 @@
 """The routes of all features, without an agent. A test compares them with the routes of a running one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from importlib import import_module
 from inspect import signature

@@ -1,7 +1,5 @@
 """Finds the route of a method and a path, as the agent does."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """AUDIT=1: every attempt to change something and every denial, once, with who, what, from where and how it ended."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pwd

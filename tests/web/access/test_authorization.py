@@ -1,7 +1,5 @@
 """The authorizer: the callers that may use each kind of route, and the authentication of a connection."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Mapping

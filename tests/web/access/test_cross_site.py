@@ -1,7 +1,5 @@
 """Pages of other sites cannot change anything through a browser, for example over a socket forwarded with ssh -L."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """X-Head: an operator on one head asks another through the agents' certificates."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`?scope=cluster` on whole agents, each with its own file store."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from types import SimpleNamespace

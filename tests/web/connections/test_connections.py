@@ -1,7 +1,5 @@
 """The connections that can close others."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp import web
 

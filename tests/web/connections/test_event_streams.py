@@ -1,7 +1,5 @@
 """Another head's stream, passed on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from itertools import count

@@ -1,7 +1,5 @@
 """The limits of a header hold however its bytes arrive."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

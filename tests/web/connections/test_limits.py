@@ -1,7 +1,5 @@
 """How many connections may be open, and which one makes room for the next."""
 
-from __future__ import annotations
-
 import asyncio
 
 from agent.web.connections.limits import MAX_LARGE_HANDSHAKES, ConnectionLimiter, ConnectionLimits

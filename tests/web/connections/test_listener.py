@@ -1,7 +1,5 @@
 """Whom a connection over TCP counts for."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.web.connections.listener import address_origin

@@ -1,7 +1,5 @@
 """Requests are counted by what the table knows; what a stranger makes up cannot make the counters grow without end."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import cast
 

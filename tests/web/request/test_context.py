@@ -1,7 +1,5 @@
 """Invalid bodies: the error names the field."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

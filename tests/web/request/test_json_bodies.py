@@ -1,7 +1,5 @@
 """A wrong body is refused without being parsed as a whole."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.base.errors import BadRequest, InvalidValue

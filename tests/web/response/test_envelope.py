@@ -1,7 +1,5 @@
 """Text from outside that is not UTF-8, in an answer."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec
@@ -17,7 +15,7 @@ ESCAPED = "/anmelden-\\udce4"
 
 
 def test_an_error_has_the_text_escaped():
-    response = error_response(Unavailable(Message("it redirects to {}. Run: {}", LATIN_1, command("ls"))))
+    response = error_response(Unavailable(Message(t"it redirects to {LATIN_1}. Run: {command('ls')}")))
     assert response.status == 503
     assert json.loads(response.body)["reason"] == f"it redirects to {ESCAPED}. Run: ls"
 

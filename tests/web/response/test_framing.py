@@ -1,7 +1,5 @@
 """A client can tell where each response ends: by its length, its last chunk, or the close of the connection."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
@@ -22,7 +20,7 @@ EVENT = b"data: 1\n\n"
 LAST_REQUEST = b"GET /short HTTP/1.0\r\n\r\n"
 
 
-async def events(*, is_broken: bool) -> AsyncGenerator[bytes, None]:
+async def events(*, is_broken: bool) -> AsyncGenerator[bytes]:
     yield EVENT
     if is_broken:
         raise Conflict("it broke")

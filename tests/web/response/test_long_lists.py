@@ -1,7 +1,5 @@
 """A long list is encoded and sent in pieces, also through another head, and its JSON stays the same."""
 
-from __future__ import annotations
-
 import json
 
 import aiohttp

@@ -1,7 +1,5 @@
 """GET /openapi.json as programs use it: clients are generated from it, and requests of all kinds are made of it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from asyncio.subprocess import PIPE, STDOUT

@@ -1,7 +1,5 @@
 """The route table is complete, and its description says all of it."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

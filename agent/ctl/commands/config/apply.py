@@ -1,7 +1,5 @@
 """cw-headctl config apply."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.ctl.commands.config import views

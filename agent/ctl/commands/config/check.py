@@ -1,7 +1,5 @@
 """cw-headctl config check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.base.text.advice import Message, Text, ctl
@@ -25,7 +23,7 @@ def check_config(arguments: Arguments) -> Result[CheckedConfig]:
     refuse_unusable_ports(config, Path(arguments.config))
     todo: list[Text] = [*describe_differences(config)]
     if todo:
-        todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))
+        todo.append(Message(t"To write what is missing or differs: `{ctl('config', 'apply', root=True)}`"))
     todo += storage_directories.find_problems(config)
     todo += unit_groups.describe_problems(with_admin_group=False)
     todo += _check_places(config, is_sandboxed=True)
@@ -50,7 +48,8 @@ def _check_places(config: Config, *, is_sandboxed: bool) -> list[Text]:
             continue
         try:
             if problem := find_place_problem(path, is_sandboxed=is_sandboxed):
-                todo.append(Message("[files] scan_also: {}. To fix that, {}", *problem))
+                cause, remedy = problem
+                todo.append(Message(t"[files] scan_also: {cause}. To fix that, {remedy}"))
         except PermissionError:
             continue  # The agent has other permissions than this user, and `status` reports those.
         except OSError as err:

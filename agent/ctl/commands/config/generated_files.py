@@ -1,7 +1,5 @@
 """Writes the files that depend on the configuration, and that only root can write."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator
@@ -96,7 +94,7 @@ def _audit_changes(config: Config) -> Iterator[list[str]]:
         why = _explain_failure(err)
         log.warning("Configuration not applied", audit=1, result="failed", head_uid=uid, reason=str(why), done=done)
         with after_changes(done):
-            raise CliError(Message("cannot apply the configuration: {}", why)) from err
+            raise CliError(Message(t"cannot apply the configuration: {why}")) from err
     if done:
         log.info("Configuration applied", audit=1, result="done", head_uid=uid, done=done)
 
@@ -122,7 +120,7 @@ def _explain_failure(err: Exception) -> Message:
         return Message.of(f"{err.filename}: {err.strerror}")
     if isinstance(err, LookupError):  # The agent's user or group does not exist.
         create = ctl("setup", root=True) if IS_PIP else Command(("systemd-sysusers",), root=True)
-        return Message("{}. Run: {}", Message.of(err), create)
+        return Message(t"{Message.of(err)}. Run: {create}")
     return Message.of(err)
 
 
@@ -157,5 +155,5 @@ def _reload_units() -> None:
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     if done.returncode:
         raise CliError(
-            Message("cannot load the new drop-ins: {}. Run: {}", done.stderr.strip(), systemctl("daemon-reload"))
+            Message(t"cannot load the new drop-ins: {done.stderr.strip()}. Run: {systemctl('daemon-reload')}")
         )

@@ -1,7 +1,5 @@
 """The subcommands and options of cw-headctl config."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.commands.config.apply import apply_config

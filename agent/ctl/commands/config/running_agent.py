@@ -1,7 +1,5 @@
 """What the running agent uses of the configuration, and what makes it use the rest."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

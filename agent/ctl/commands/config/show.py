@@ -1,7 +1,5 @@
 """cw-headctl config show."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The output of cw-headctl config, and the values that it renders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
@@ -78,7 +76,7 @@ def applied(result: AppliedConfig) -> Iterator[Block]:
     if not result.done:
         yield "Nothing to write: the configuration is applied."
     for step in result.todo:
-        yield Message("To do: {}", step)
+        yield Message(t"To do: {step}")
     yield from format_warnings(result.config)
 
 
@@ -101,13 +99,13 @@ def _format_as_ini(setting: Setting, directory: Path) -> Iterator[Line]:
 
 def _compare_with_file(shown: ShownConfig) -> Iterator[Line]:
     if shown.agent_error:
-        yield Message("These are the values of {}. A running agent may use others: {}", shown.path, shown.agent_error)
+        yield Message(t"These are the values of {shown.path}. A running agent may use others: {shown.agent_error}")
     if shown.file_error:
-        yield Message("Cannot compare these values with the file: {}", shown.file_error)
+        yield Message(t"Cannot compare these values with the file: {shown.file_error}")
     for setting in shown.pending:
         yield f"Not active yet: {name_setting(setting)} = {setting['value']}"
     if shown.pending:
-        yield Message("To see how to activate them: {}", ctl("status"))
+        yield Message(t"To see how to activate them: {ctl('status')}")
 
 
 def _format_problems(check: CheckedConfig) -> Iterator[Line]:

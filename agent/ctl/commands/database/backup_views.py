@@ -1,7 +1,5 @@
 """The output of the commands that back up, restore, save and load the records, and the values that it renders."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +16,7 @@ from agent.records.wire import Backup
 _MAX_FILENAMES = 20
 """The most names of files that are printed. --json has all."""
 _NO_BACKUPS = Message(
-    "There are no backups yet. The agent makes one a day. To make one now: {}", ctl("database", "backup")
+    t"There are no backups yet. The agent makes one a day. To make one now: {ctl('database', 'backup')}"
 )
 
 
@@ -117,20 +115,21 @@ def restored(done: Restoration) -> Iterator[Block]:
     result = done.result
     yield f"Restored {done.file}; the former database is kept as {result.replaced}."
     if result.backup:
-        yield Message("To undo it on this head: {}", ctl("database", "restore", result.backup.name, root=True))
+        undo = ctl("database", "restore", result.backup.name, root=True)
+        yield Message(t"To undo it on this head: {undo}")
     elif result.backup_failure:
         yield f"Warning: the former database got no backup: {result.backup_failure}"
         yield "Copy it from the state directory to another disk, because the next restore deletes it."
     if result.everything:
         until = moment(result.until, "until ")
-        yield Message("The former database could not be read: no file counts as unused {}.", until)
+        yield Message(t"The former database could not be read: no file counts as unused {until}.")
     elif result.names:
         until = moment(result.until, "until ")
         names = join_some(result.names, _MAX_FILENAMES, total=result.total)
-        yield Message("Only the former database refers to {}. These files count as referenced {}.", names, until)
+        yield Message(t"Only the former database refers to {names}. These files count as referenced {until}.")
     if result.ends_tokens:
         yield "The former revocations are lost, so all earlier tokens have ended, and the cluster has a new id."
-        yield Message("Give each client a new token, such as: {}", new_token_command())
+        yield Message(t"Give each client a new token, such as: {new_token_command()}")
 
 
 def records_saved(saved: SavedFile) -> Iterator[Block]:

@@ -1,7 +1,5 @@
 """cw-headctl database check and clean."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.ctl.client.api import ApiResponse, request

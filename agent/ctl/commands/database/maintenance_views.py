@@ -1,7 +1,5 @@
 """The output of database check and clean."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.advice import Message, ctl
@@ -22,7 +20,7 @@ def checked(check: CheckResult) -> Iterator[Block]:
     ]
     yield Table(("kind", "uid", "field", "target", Prose("finding")), rows)
     for problem, steps in zip(check.problems, check.problem_steps, strict=True):
-        yield Message("Problem: {}", Message.from_steps(steps, problem))
+        yield Message(t"Problem: {Message.from_steps(steps, problem)}")
     amounts = ", ".join(format_count(amount, kind) for kind, amount in check.records.items() if amount)
     if not amounts:
         amounts = "not known" if check.problems else "none"
@@ -61,7 +59,7 @@ def _format_findings(plan: CleanPlan) -> Iterator[Line]:
     for finding in plan.findings[:_MAX_FINDINGS]:
         yield f"Finding: {finding.kind} {finding.uid}: {finding.field} {finding.target}: {finding.reason}"
     if more := plan.findings[_MAX_FINDINGS:]:
-        yield Message("and {} more findings. To list them: {}", len(more), ctl("database", "check"))
+        yield Message(t"and {len(more)} more findings. To list them: {ctl('database', 'check')}")
 
 
 def _action_row(action: CleanAction) -> tuple[object, ...]:

@@ -1,7 +1,5 @@
 """cw-headctl database migrate: moves the records of a single head from SQLite to etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.advice import Message, ctl
@@ -11,14 +9,13 @@ from agent.ctl.client.api import request
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.blocks import Block
 from agent.ctl.display.result import Result
+lazy from agent.ctl.commands.shared.membership import form_cluster  # The other subcommands start without it.
 
 _MIGRATE = "migrate the database"
 
 
 def migrate_database(arguments: Arguments) -> Result[MigrationResult] | Result[None]:
     """Move the records of a single head to etcd, as `token --join` does."""
-    from agent.ctl.commands.shared.membership import form_cluster  # The other subcommands start without it.
-
     info = get_cluster_info(arguments.agent, _MIGRATE)
     if info.store == "etcd":
         reply = request(arguments.agent, FORM_CLUSTER, doing=_MIGRATE)  # It changes nothing. --json needs its answer.
@@ -36,4 +33,4 @@ def _render_migrated(done: MigrationResult) -> Iterator[Block]:
         yield f"The records are in etcd now. The backup is {done.backup.name}."
     else:
         yield "The records are in etcd now."
-    yield Message("To add a head, run: {}", ctl("token", "--join", root=True))
+    yield Message(t"To add a head, run: {ctl('token', '--join', root=True)}")

@@ -1,7 +1,5 @@
 """cw-headctl database recover."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.advice import Message, Text, ctl, head, new_token_command
@@ -25,7 +23,7 @@ def recover_database(arguments: Arguments) -> Result[RecoveryResult]:
     agent = arguments.agent
     info = get_cluster_info(agent, _RECOVER)
     if reason := _find_refusal(agent, info.store):
-        raise CliError(Message("cannot {}: {}", _RECOVER, reason))
+        raise CliError(Message(t"cannot {_RECOVER}: {reason}"))
     plan = notice(
         "This head continues alone, with its own records.",
         *describe_recovery(agent),
@@ -42,10 +40,10 @@ def _find_refusal(agent: AgentEndpoint, engine: str) -> Text | None:
     """Return why this head needs no recovery. The agent would say so only after the confirmation."""
     if engine != "etcd":
         reason = "this head has its own database, which needs no quorum"
-        return Message("{}. If it is corrupt, restore a backup. To list them: {}", reason, ctl("database", "backups"))
+        return Message(t"{reason}. If it is corrupt, restore a backup. To list them: {ctl('database', 'backups')}")
     if _has_quorum(agent):
         evict = ctl("heads", "evict", "--down")
-        return Message("the database has its quorum. To remove the heads that are down: {}", evict)
+        return Message(t"the database has its quorum. To remove the heads that are down: {evict}")
     return None
 
 
@@ -58,10 +56,10 @@ def _has_quorum(agent: AgentEndpoint) -> bool:
 
 def _render_recovered(done: RecoveryResult) -> Iterator[Block]:
     make_token = new_token_command()
-    yield Message("This head continues alone with {} records. Make new tokens, such as: {}", done.records, make_token)
+    yield Message(t"This head continues alone with {done.records} records. Make new tokens, such as: {make_token}")
     yield from describe_source(done)
     yield f"The backup is {done.backup.name}."
     for uid in done.others:
-        yield Message("Left behind: {}. To add it again, run here: {}", head(uid), ctl("token", "--join", root=True))
+        yield Message(t"Left behind: {head(uid)}. To add it again, run here: {ctl('token', '--join', root=True)}")
     if done.others:
         yield "There, add --force to the printed command. That replaces that head's records, after a backup."

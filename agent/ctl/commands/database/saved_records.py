@@ -1,7 +1,5 @@
 """cw-headctl database save and load: the records as one JSON document."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -80,14 +78,15 @@ def _read_document(path: str) -> dict[str, Any]:
         with open(sys.stdin.fileno() if path == "-" else path, "rb", closefd=path != "-") as file:
             content = file.read()
         if content.startswith(b"SQLite format"):
-            reason = Message("it is a backup. Use: {}", ctl("database", "restore", *operands(path), root=True))
-            raise CliError(Message("cannot load {}: {}", path, reason), ExitStatus.USAGE)
+            restore = ctl("database", "restore", *operands(path), root=True)
+            reason = Message(t"it is a backup. Use: {restore}")
+            raise CliError(Message(t"cannot load {path}: {reason}"), ExitStatus.USAGE)
         saved = json.loads(content.decode("utf-8-sig"))
     except OSError as err:
         raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None
     except (ValueError, RecursionError) as err:
         if path != "-" and (packed := describe_packed(path, content, "load")):
-            raise CliError(Message("cannot load {}: {}", path, packed), ExitStatus.USAGE) from None
+            raise CliError(Message(t"cannot load {path}: {packed}"), ExitStatus.USAGE) from None
         why = MUST_BE_UTF8 if isinstance(err, UnicodeError) or b"\0" in content else err
         raise CliError(f"cannot load {path}: it is not JSON ({why}). {advice}", ExitStatus.USAGE) from None
     if isinstance(saved, dict) and saved.get("success"):

@@ -1,7 +1,5 @@
 """cw-headctl files verify and files sync."""
 
-from __future__ import annotations
-
 from msgspec import UNSET
 
 from agent.copies.wire import SYNC, VERIFY, CopyState, SyncRequest, VerifyRequest

@@ -1,7 +1,5 @@
 """Runs a sync or a verification as a job of the agent, and shows its progress."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -9,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.base.api.endpoint import Body, Endpoint
+from agent.base.api.endpoint import Endpoint
 from agent.base.text.advice import Message
 from agent.copies.wire import CANCEL_JOB, SHOW_JOB, JobStatus, Outcome
 from agent.ctl.client.api import request
@@ -40,7 +38,7 @@ class JobResult(Struct, frozen=True):
         return JobResult([*files, *later.files], [*raw_files, *later.raw_files], later.meta)
 
 
-def run_job(
+def run_job[Body](
     agent: AgentEndpoint, endpoint: Endpoint[JobStatus, Body, Any], body: Body, doing: str, *, may_draw: bool = True
 ) -> JobResult:
     """Start a job, and wait for its end. Ctrl-C ends the job, too. Raises CliError."""
@@ -66,7 +64,7 @@ def run_job(
         raise
     if job.reason:
         with after_changes(job.changed):
-            raise CliError(Message("cannot {}: {}", doing, Message.from_steps(job.reason_steps, job.reason)))
+            raise CliError(Message(t"cannot {doing}: {Message.from_steps(job.reason_steps, job.reason)}"))
     return JobResult(job.files, reply.raw_data["files"], meta)
 
 

@@ -1,7 +1,5 @@
 """The output of files verify and files sync."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
@@ -20,7 +18,7 @@ def verified(copies: Copies) -> Iterator[Block]:
     yield _table(copies.faulty)
     yield _summarize(copies.files)
     if copies.transferable:
-        yield Message("To fetch and repair them: {}", ctl("files", "sync"))
+        yield Message(t"To fetch and repair them: {ctl('files', 'sync')}")
         yield "That needs a good copy on some head. Without one, upload the file again."
 
 
@@ -31,10 +29,8 @@ def sync_plan(plan: SyncPlan) -> Iterator[Block]:
         yield f"{format_count(missing, 'file')} would be fetched from other heads."
     if plan.repairs:
         yield Message(
-            "{} would be replaced from other heads. Each copy that differs goes to the trash of {}. "
-            "To keep a file that was changed on purpose, add --no-repair.",
-            format_count(len(plan.repairs), "file"),
-            plan.head_name,
+            t"{format_count(len(plan.repairs), 'file')} would be replaced from other heads. Each copy that differs "
+            t"goes to the trash of {plan.head_name}. To keep a file that was changed on purpose, add --no-repair."
         )
 
 
@@ -44,7 +40,7 @@ def synced(copies: Copies) -> Iterator[Block]:
     yield _table([*arrived, *copies.faulty])
     yield _summarize(copies.files)
     if any(file.action is CopyAction.REPAIRED for file in copies.files):
-        yield Message("The copies that differed are in the trash. To list it: {}", ctl("files", "trash"))
+        yield Message(t"The copies that differed are in the trash. To list it: {ctl('files', 'trash')}")
 
 
 def _table(files: Sequence[Outcome]) -> Table:
@@ -62,7 +58,7 @@ def _describe_origin(file: Outcome) -> Text | None:
     if file.action is CopyAction.RESTORED:
         return "from the trash"
     if file.source:
-        return Message("from {}", head(file.source, "head "))
+        return Message(t"from {head(file.source, 'head ')}")
     return None
 
 

@@ -1,7 +1,5 @@
 """Resolves the names of files on the command line."""
 
-from __future__ import annotations
-
 import os
 
 from agent.ctl.client.connection import AgentEndpoint

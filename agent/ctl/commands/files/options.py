@@ -1,7 +1,5 @@
 """The subcommands and options of cw-headctl files."""
 
-from __future__ import annotations
-
 import argparse
 from argparse import ArgumentParser
 
@@ -96,5 +94,5 @@ def _parse_rate(text: str) -> int:
         return parse_rate(text)
     except FormError as err:
         raise argparse.ArgumentTypeError(str(err)) from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise argparse.ArgumentTypeError("must be bytes a second, such as 50M, or 0 for no limit") from None

@@ -1,7 +1,5 @@
 """Makes the requests for a confirmed plan. The agent then removes nothing that the operator has not seen."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any

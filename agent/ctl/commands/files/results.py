@@ -1,7 +1,5 @@
 """The values that the subcommands of `files` return, and that their views render."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The answers to a search or a removal: their details for --json, and the sum of several."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

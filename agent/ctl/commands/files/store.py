@@ -1,7 +1,5 @@
 """cw-headctl files unused, references, missing, accept-empty and usage: what the store has and needs."""
 
-from __future__ import annotations
-
 from agent.copies.wire import LIST_MISSING
 from agent.ctl.client.api import request
 from agent.ctl.client.progress import show_progress

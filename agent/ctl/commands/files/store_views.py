@@ -1,7 +1,5 @@
 """The output of files references, missing and accept-empty."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterator
 
@@ -61,7 +59,7 @@ def missing_files(missing: MissingFiles) -> Iterator[Block]:
     incomplete = [file for file in missing.files if file.found is not None]
     yield from dict.fromkeys(f"Incomplete: {file.filename} {file.problem}." for file in incomplete)
     if missing.damaged:
-        yield Message("Damaged: {}. To see why: {}", join_some(missing.damaged), ctl("files", "verify"))
+        yield Message(t"Damaged: {join_some(missing.damaged)}. To see why: {ctl('files', 'verify')}")
     for reference in meta["missing_objects"]:
         yield f"Boot configuration {reference.name} names {reference.kind} {reference.target}, which does not exist."
 
@@ -81,13 +79,13 @@ def _count_missing(meta: MissingMeta) -> Iterator[Line]:
             f"Missing here: {here} of {format_count(referenced, 'file')} that objects refer to. "
             f"Missing on every head: {everywhere}. Nodes that boot from this head need them."
         )
-        yield Message("If one was renamed or moved within the store, look for it in: {}", ctl("files", "unused"))
+        yield Message(t"If one was renamed or moved within the store, look for it in: {ctl('files', 'unused')}")
     if unknown:
-        yield Message("A head that did not answer may have {} of them. See: {}", unknown, ctl("status"))
+        yield Message(t"A head that did not answer may have {unknown} of them. See: {ctl('status')}")
     if available := here - everywhere - unknown:
-        yield Message("Other heads have {} of them. To see which, and how to get them: {}", available, ctl("status"))
+        yield Message(t"Other heads have {available} of them. To see which, and how to get them: {ctl('status')}")
     if here and here == referenced:
-        yield Message("None of them is there. Is the store's file system mounted? Run: {}", command("findmnt"))
+        yield Message(t"None of them is there. Is the store's file system mounted? Run: {command('findmnt')}")
 
 
 def _group_of(referrer: FileReferrer) -> Hashable:

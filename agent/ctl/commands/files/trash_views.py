@@ -1,7 +1,5 @@
 """The output of files trash, restore and empty-trash."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from posixpath import commonpath, dirname
@@ -34,7 +32,7 @@ def content(files: Sequence[TrashEntry]) -> Iterator[Block]:
     yield f"{_format_sum(files)}."
     if repeated:
         choose = ctl("files", "restore", "--slot", repeated.slot, "--", repeated.filename)
-        yield Message("Of several copies with one name, the newest is restored. To choose another: {}", choose)
+        yield Message(t"Of several copies with one name, the newest is restored. To choose another: {choose}")
 
 
 def restored(done: Restoration) -> Iterator[Block]:

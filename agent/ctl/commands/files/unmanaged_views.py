@@ -1,7 +1,5 @@
 """Shows the site's files that no cleanup takes. They are never rows of a table: a script may remove those by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.advice import Message, ctl, operands
@@ -30,7 +28,7 @@ def format_unmanaged(meta: UnusedMeta, *, has_quorum: bool) -> Iterator[Line]:
     for file in shown:
         yield Diagnostic(Verbatim(f"  {file.filename}, {format_bytes(file.size)}"))
     if more := unmanaged["files"] - len(shown):
-        yield Diagnostic(Message("  and {} more. To see their directories: {}", more, ctl("files", "usage", ".")))
+        yield Diagnostic(Message(t"  and {more} more. To see their directories: {ctl('files', 'usage', '.')}"))
     if has_quorum:
         yield Diagnostic(_advise_removal(shown[0].filename, meta.get("caveats")))
 
@@ -38,15 +36,15 @@ def format_unmanaged(meta: UnusedMeta, *, has_quorum: bool) -> Iterator[Line]:
 def summarize_unmanaged(meta: UnusedMeta) -> Iterator[Line]:
     """Render the line of a cleanup."""
     if unmanaged := find_unmanaged(meta):
-        yield Diagnostic(Message("{} To see them: {}", _summarize(unmanaged), ctl("files", "unused")))
+        yield Diagnostic(Message(t"{_summarize(unmanaged)} To see them: {ctl('files', 'unused')}"))
 
 
 def _advise_removal(filename: str, caveats: Caveats | None) -> Message:
     """Without objects, a removal needs --force. A pasted command must not lift that guard."""
     if may_advise_removal(caveats):
-        return Message("If you know that no node needs a file, name it: {}", ctl("files", "rm", *operands(filename)))
+        return Message(t"If you know that no node needs a file, name it: {ctl('files', 'rm', *operands(filename))}")
     review = ctl("files", "rm", "--dry-run", *operands(filename))
-    return Message("If you know that no node needs a file, name it, with --force instead of --dry-run: {}", review)
+    return Message(t"If you know that no node needs a file, name it, with --force instead of --dry-run: {review}")
 
 
 def _summarize(unmanaged: UnmanagedFiles) -> str:

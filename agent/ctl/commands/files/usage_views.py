@@ -1,7 +1,5 @@
 """The output of files usage. At a terminal, it leads to the commands that free the space."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Message, ctl, operands
@@ -17,9 +15,9 @@ _MAX_ROWS = 20
 """At a terminal. More would push the largest entries off the screen."""
 _MAX_NAMED = 3
 """Directories in one command."""
-_IMAGES_HINT = Message("To see the unused images: {}", ctl("images", "ls", "--unused"))
-_UNUSED_HINT = Message("To see the unused files: {}", ctl("files", "unused"))
-_EMPTY_TRASH_HINT = Message("To delete the trash permanently: {}", ctl("files", "empty-trash"))
+_IMAGES_HINT = Message(t"To see the unused images: {ctl('images', 'ls', '--unused')}")
+_UNUSED_HINT = Message(t"To see the unused files: {ctl('files', 'unused')}")
+_EMPTY_TRASH_HINT = Message(t"To delete the trash permanently: {ctl('files', 'empty-trash')}")
 
 
 def disk_usage(disk: DiskShares) -> Iterator[Block]:
@@ -48,7 +46,7 @@ def disk_usage(disk: DiskShares) -> Iterator[Block]:
     if usage.unused_files.files:
         yield _UNUSED_HINT
     if usage.trash.files:
-        yield Message("To see the trash: {}", ctl("files", "trash"))
+        yield Message(t"To see the trash: {ctl('files', 'trash')}")
         if disk.has_quorum and may_advise_removal(disk.caveats):
             yield Variant(None, _EMPTY_TRASH_HINT)
     yield Variant(None, USAGE_HINT)
@@ -66,7 +64,7 @@ def directory_for_terminal(listing: DirectoryListing) -> Iterator[Block]:
     yield from _render_entries(usage, usage.entries[:_MAX_ROWS])
     if directories := [entry for entry in usage.entries if entry.is_directory]:
         inner = max(directories, key=lambda entry: entry.guessed)
-        yield Message("To look into a directory: {}", ctl("files", "usage", *operands(inner.name)))
+        yield Message(t"To look into a directory: {ctl('files', 'usage', *operands(inner.name))}")
     if usage.has_unused_images:
         yield _IMAGES_HINT
     may_remove = may_advise_removal(usage.caveats or None)
@@ -77,7 +75,7 @@ def directory_for_terminal(listing: DirectoryListing) -> Iterator[Block]:
         if usage.total.guessed:
             yield from _advise_review(usage)
     if usage.trash:
-        yield Message("The trash has another {}. To see it: {}", format_bytes(usage.trash), ctl("files", "trash"))
+        yield Message(t"The trash has another {format_bytes(usage.trash)}. To see it: {ctl('files', 'trash')}")
         if listing.has_quorum and may_remove:
             yield _EMPTY_TRASH_HINT
 
@@ -123,9 +121,9 @@ def _advise_removal(usage: DirectoryUsage) -> Line:
     removal = ctl("files", "rm", *options, *operands(entry.name))
     if entry.freed is not None and entry.freed < entry.unused:
         freed = format_bytes(entry.freed)
-        return Message("To move unused files to the trash, which frees {} as others share the rest: {}", freed, removal)
+        return Message(t"To move unused files to the trash, which frees {freed} as others share the rest: {removal}")
     size = format_bytes(entry.unused)
-    return Message("To move {} of unused files to the trash, if you know that no node needs them: {}", size, removal)
+    return Message(t"To move {size} of unused files to the trash, if you know that no node needs them: {removal}")
 
 
 def _advise_access(usage: DirectoryUsage) -> Iterator[Line]:
@@ -138,7 +136,7 @@ def _advise_access(usage: DirectoryUsage) -> Iterator[Line]:
     if entries := [usage.total] if is_whole else list(filter(is_retired, usage.entries))[:_MAX_NAMED]:
         size = format_bytes(sum(entry.unwritable for entry in entries))
         removal = ctl("files", "rm", "--recursive", *operands(*(entry.name for entry in entries)))
-        yield Message("Only permissions keep {}. To see how to remove such directories: {}", size, removal)
+        yield Message(t"Only permissions keep {size}. To see how to remove such directories: {removal}")
 
 
 def _advise_review(usage: DirectoryUsage) -> Iterator[Line]:
@@ -146,7 +144,7 @@ def _advise_review(usage: DirectoryUsage) -> Iterator[Line]:
     entry = max(usage.entries, key=lambda entry: entry.guessed)
     review = ctl("files", "rm", "--overrule", "--dry-run", *operands(entry.name))
     if entry.guessed:
-        yield Message("Nodes may need guessed files. To review the guesses for an entry: {}", review)
+        yield Message(t"Nodes may need guessed files. To review the guesses for an entry: {review}")
         yield "If you know that all of them are wrong, repeat that without --dry-run."
     else:
-        yield Message("Nodes may need guessed files. To see the guesses: {}", ctl("files", "unused"))
+        yield Message(t"Nodes may need guessed files. To see the guesses: {ctl('files', 'unused')}")

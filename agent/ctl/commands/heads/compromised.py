@@ -1,7 +1,5 @@
 """cw-headctl heads evict HEAD --compromised: the removal of a head that an attacker controlled."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator
@@ -60,13 +58,13 @@ def evict_compromised(arguments: Arguments, uid: str, joined: str | None) -> Res
 def _remove_head(agent: AgentEndpoint, uid: str) -> bool:
     """Return False if an earlier command has removed it. Raises CliError."""
     try:
-        request(agent, EVICT_HEAD.at(uid), doing=Message("remove {}", head(uid, "head ")))
+        request(agent, EVICT_HEAD.at(uid), doing=Message(t"remove {head(uid, 'head ')}"))
     except CliError as err:
         if err.http_status == 404:
             return False
-        eprint(Message("No token is revoked yet. Run again: {}", compromised_command(uid)))
+        eprint(Message(t"No token is revoked yet. Run again: {compromised_command(uid)}"))
         raise
-    eprint(Message("Removed {}", head(uid)))
+    eprint(Message(t"Removed {head(uid)}"))
     return True
 
 
@@ -102,9 +100,7 @@ def _confirm_changed_heads(arguments: Arguments, since: str) -> Iterator[str]:
         if uid == roster.own_uid:
             if changed and uid in changed:
                 eprint(
-                    Message(
-                        "The keys in this head's own record were changed. Run: {}", systemctl("restart", AGENT_UNIT)
-                    )
+                    Message(t"The keys in this head's own record were changed. Run: {systemctl('restart', AGENT_UNIT)}")
                 )
             continue
         if (member.joined or since) >= since:
@@ -116,7 +112,7 @@ def _confirm_changed_heads(arguments: Arguments, since: str) -> Iterator[str]:
         else:
             continue
         name = member.description or "without a description"
-        eprint(Message("{}, {}, {}: {}", head(uid, "Head "), name, member.url or "no url", why))
+        eprint(Message(t"{head(uid, 'Head ')}, {name}, {member.url or 'no url'}: {why}"))
         if not arguments.display.ask("Did you or a colleague do this?"):
             yield uid
 
@@ -130,7 +126,7 @@ def _heads_with_changed_keys(since: str) -> set[str] | None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=_JOURNALCTL_TIMEOUT, check=True)
         return {sanitize(str(json.loads(line).get("HEAD_UID"))) for line in done.stdout.split("\n") if line}
-    except (OSError, subprocess.SubprocessError, ValueError):
+    except OSError, subprocess.SubprocessError, ValueError:
         return None
 
 

@@ -1,7 +1,5 @@
 """The plans and the results of `heads evict`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from agent.base.text.advice import Command, Message, ctl, head, operands
@@ -76,20 +74,21 @@ def down_evicted(done: DownEviction) -> list[Block]:
 
 
 def _describe_kept(kept: KeptHead) -> Line:
-    return Message("Kept {}: {}", head(kept.uid), Message.from_steps(kept.steps, kept.reason))
+    return Message(t"Kept {head(kept.uid)}: {Message.from_steps(kept.steps, kept.reason)}")
 
 
 def compromised_evicted(done: CompromisedEviction) -> Iterator[Block]:
     """Render what is left to do after the eviction of a compromised head."""
     for token in done.not_revoked:
-        yield Message("Not revoked: token {}. Run: {}", token, ctl("token", "revoke", *operands(token), root=True))
+        revoke = ctl("token", "revoke", *operands(token), root=True)
+        yield Message(t"Not revoked: token {token}. Run: {revoke}")
     for uid in done.unconfirmed:
-        yield Message("Not confirmed: {}. To remove it: {}", head(uid), compromised_command(uid))
+        yield Message(t"Not confirmed: {head(uid)}. To remove it: {compromised_command(uid)}")
     for secret in done.known:
         yield f"The head also knew {secret}"
     yield "It could read all records. Change passwords in kernel command lines and URLs, if there are any."
     review = ctl("heads").then(ctl("token", "ls"), ";")
-    yield Message("It could forge dates. Check that you know every head and token: {}", review)
+    yield Message(t"It could forge dates. Check that you know every head and token: {review}")
 
 
 def compromised_command(uid: str) -> Command:

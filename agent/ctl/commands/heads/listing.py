@@ -1,7 +1,5 @@
 """cw-headctl heads ls, show and down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
@@ -58,7 +56,7 @@ def list_heads(arguments: Arguments) -> Result[HeadList]:
 
 def show_head(arguments: Arguments) -> Result[Mapping[str, object]]:
     """Show the fields of a head, also those of a newer agent. Degraded if it is not up."""
-    reply = request_head(arguments, Message("show {}", head(arguments.uid, "head ")))
+    reply = request_head(arguments, Message(t"show {head(arguments.uid, 'head ')}"))
     (record,) = reply.raw_data.values()
     status = degraded_if(not _are_up(reply.data))
     return Result(

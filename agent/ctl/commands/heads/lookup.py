@@ -1,7 +1,5 @@
 """Finds the head that the argument HEAD names."""
 
-from __future__ import annotations
-
 from agent.base.text.advice import Message, Text, ctl
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.head_lookup import find_head
@@ -21,5 +19,5 @@ def request_head(arguments: Arguments, doing: Text) -> ApiResponse[dict[str, Hea
     """Return the answer that has its record, by uid. Raises CliError."""
     reply = request(arguments.agent, SHOW_HEAD.at(find_uid(arguments)), doing=doing)
     if not reply.raw_data:
-        raise CliError(Message("cannot {}: there is no such head. To list the heads: {}", doing, ctl("heads")))
+        raise CliError(Message(t"cannot {doing}: there is no such head. To list the heads: {ctl('heads')}"))
     return reply

@@ -1,7 +1,5 @@
 """The subcommands and options of `cw-headctl heads`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.commands.heads.downtime import check_stop, set_maintenance

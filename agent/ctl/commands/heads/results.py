@@ -1,7 +1,5 @@
 """The values that the subcommands of `heads` return, and that their views render."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The output of `heads ls`, `show`, `down`, `ok-to-stop` and `maintenance`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from urllib.parse import urlsplit
 
@@ -14,8 +12,8 @@ from agent.ctl.display.formats import capitalize, natural_key
 from agent.heads.wire import DownHead, HeadSummary, Maintenance, StopCheck
 from agent.peers.head_status import QuorumState
 
-_HIDDEN_FIELDS = ("ca_pem", "generation", "edition", "joined_with")
-"""Only --json shows these: a long one, and three constants that a head of 0.16.0 sends."""
+_HIDDEN_FIELDS = ("ca_pem",)
+"""Only --json shows these, because they are long."""
 _VERBATIM_FIELDS = ("uid", "description", "ssh_public")
 _TIME_FIELDS = ("joined", "maintenance", "last_seen", "since")
 _MAY_BE_CUT_OFF = "This head itself may be cut off from the others."
@@ -122,7 +120,7 @@ def _format_field(name: str, value: object) -> Line:
     if value and name in _TIME_FIELDS:
         return Labelled(label, Message.of(moment(text)))
     if value and name == "heard_by" and isinstance(value, dict):
-        return Labelled(label, Message.join(", ", (Message("{}: {}", head(uid), ago) for uid, ago in value.items())))
+        return Labelled(label, Message.join(", ", (Message(t"{head(uid)}: {ago}") for uid, ago in value.items())))
     return Labelled(label, text)
 
 
@@ -162,12 +160,12 @@ def _explain_down(listed: DownList) -> Iterator[Line]:
     if listed.standing is QuorumState.MINORITY:
         yield Variant(_NO_MAJORITY, _MAY_BE_CUT_OFF)
     if unknown:
-        line = Message("Unknown: {}.", unknown)
+        line = Message(t"Unknown: {unknown}.")
         yield line if listed.down else Variant(line)  # The first line has named them, but scripts read this one.
     if not listed.has_quorum:
         yield "The database has no quorum: this is only this head's view, and no head can be removed."
     elif listed.down:
-        yield Message("If a head will not come back, remove it with `{}`.", ctl("heads", "evict", "--down"))
+        yield Message(t"If a head will not come back, remove it with `{ctl('heads', 'evict', '--down')}`.")
 
 
 def _explain_empty_list(listed: DownList, unknown: Message) -> Line:
@@ -176,27 +174,27 @@ def _explain_empty_list(listed: DownList, unknown: Message) -> Line:
     if not unknown:
         return "No head is down." if listed.has_quorum else undecided
     if listed.has_quorum:
-        return Message("No answer from {}, and no verdict yet.", unknown)
-    return Message("No answer from {}. {}", unknown, undecided)
+        return Message(t"No answer from {unknown}, and no verdict yet.")
+    return Message(t"No answer from {unknown}. {undecided}")
 
 
 def stop_check(check: StopCheck, in_maintenance: Sequence[str]) -> Iterator[Block]:
     """Render whether a head may be stopped, and the files that only it has. `in_maintenance` are names of heads."""
     reason = Message.from_steps(check.steps or (), check.reason)
     if check.ok:
-        yield Message("{} may be stopped: {}.", head(check.uid), reason)
+        yield Message(t"{head(check.uid)} may be stopped: {reason}.")
     else:
         if not reason.commands:
-            reason = Message("{}. To see why: {}", reason, ctl("status"))
-        yield Message("{} must keep running: {}", head(check.uid), reason)
+            reason = Message(t"{reason}. To see why: {ctl('status')}")
+        yield Message(t"{head(check.uid)} must keep running: {reason}")
     for name in in_maintenance:
-        yield Message("{} is in maintenance, and counts because it still runs.", name)
+        yield Message(t"{name} is in maintenance, and counts because it still runs.")
     yield from describe_sole_files({check.uid: check.sole_files})
 
 
 def maintenance(state: Maintenance) -> Iterator[Block]:
     """Render whether a head is in maintenance."""
     if state.maintenance:
-        yield Message("{} is in maintenance {}", head(state.uid), moment(state.maintenance, "until "))
+        yield Message(t"{head(state.uid)} is in maintenance {moment(state.maintenance, 'until ')}")
     else:
-        yield Message("{} is not in maintenance", head(state.uid))
+        yield Message(t"{head(state.uid)} is not in maintenance")

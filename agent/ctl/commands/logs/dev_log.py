@@ -1,7 +1,5 @@
 """cw-headctl logs for an agent with --dev, which has a file of JSON lines in place of the journal."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """cw-headctl logs: journalctl with the filters for the agent's lines."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence
@@ -40,9 +38,9 @@ def _check_can_read() -> None:
     if can_read_journal():
         return
     if os.geteuid() != 0:
-        raise CliError(Message("cannot read the journal: {}", MAY_NOT_READ), ExitStatus.DENIED)
+        raise CliError(Message(t"cannot read the journal: {MAY_NOT_READ}"), ExitStatus.DENIED)
     status = Command(("systemctl", "status", "systemd-journald"))
-    raise CliError(Message("cannot read the journal: this head has none. Run: {}", status))
+    raise CliError(Message(t"cannot read the journal: this head has none. Run: {status}"))
 
 
 def _is_head_name(value: str) -> bool:

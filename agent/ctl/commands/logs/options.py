@@ -1,7 +1,5 @@
 """The options of `cw-headctl logs`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.base.text.forms import normalize_uid

@@ -1,7 +1,5 @@
 """`add` and `set` of images, boot configurations and repositories. The same command again changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import ExitStack
 
@@ -62,7 +60,7 @@ def _complete(arguments: Arguments, wanted: Edit, doing: str) -> ObjectChange:
     if conflicts:
         reason = f"cannot {doing}: it exists, and differs in: {', '.join(conflicts)}"
         command = make_set_command(arguments, before, conflicts)
-        raise CliError(Message("{}. To change it: {}", reason, command), code="exists")
+        raise CliError(Message(t"{reason}. To change it: {command}"), code="exists")
     if not lacking:
         return _verify_existing(arguments, before, wanted.files)
     written = ObjectWriter(agent, before.kind, doing, before, if_match=before.etag).write(Edit(differing, lacking))
@@ -80,7 +78,7 @@ def _verify_existing(arguments: Arguments, stored: ReceivedObject, files: Mappin
     if not damaged:
         return ObjectChange(ChangeOutcome.EXISTS, stored.label, stored)
     repair = make_set_command(arguments, stored, damaged)
-    warning = Message("this head has no intact copy of its {}. To repair it, run: {}", " and ".join(damaged), repair)
+    warning = Message(t"this head has no intact copy of its {' and '.join(damaged)}. To repair it, run: {repair}")
     return ObjectChange(ChangeOutcome.EXISTS_DAMAGED, stored.label, stored, warnings=[warning])
 
 
@@ -103,7 +101,7 @@ def _check_set_options(arguments: Arguments, wanted: Edit, doing: str) -> None:
         raise CliError(f"cannot {doing}: {min(both)} is both set and unset. Remove one option", ExitStatus.USAGE)
     if not (wanted.names or arguments.unset or arguments.wait):
         usage = ctl(arguments.kind.plural, "set", "--help")
-        raise CliError(Message("cannot {}: no change was specified. See: {}", doing, usage), ExitStatus.USAGE)
+        raise CliError(Message(t"cannot {doing}: no change was specified. See: {usage}"), ExitStatus.USAGE)
 
 
 def _update(agent: AgentEndpoint, before: ReceivedObject, edit: Edit, doing: str) -> ObjectChange:

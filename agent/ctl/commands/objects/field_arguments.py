@@ -1,7 +1,5 @@
 """Reads the fields and the files that the command line of `add` or `set` gives."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import ExitStack

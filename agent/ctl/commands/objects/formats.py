@@ -1,7 +1,5 @@
 """Formats the cells and sentences that the views of all kinds of objects share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 
@@ -42,10 +40,11 @@ def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
 
 
 def _describe_head(boot_set: SetHeads, uid: str) -> Message:
-    values = head(uid, "Head "), boot_set.name, boot_set.behind[uid]
+    subject = head(uid, "Head ")
+    reason = boot_set.behind[uid]
     if uid in boot_set.awaiting:  # It may serve the current set, and only have to verify it again.
-        return Message("{} is waiting for the files of {}: {}.", *values)
-    return Message("{} does not serve the current version of {}: {}.", *values)
+        return Message(t"{subject} is waiting for the files of {boot_set.name}: {reason}.")
+    return Message(t"{subject} does not serve the current version of {boot_set.name}: {reason}.")
 
 
 def describe_without_directory(sets: Iterable[SetHeads]) -> list[str]:
@@ -58,10 +57,8 @@ def describe_mislabelled(sets: Iterable[SetHeads]) -> list[Message]:
     """Return a warning for each head on which one of the sets has a wrong SELinux label."""
     return [
         Message(
-            "a wrong SELinux label may keep the web server of {} from serving {}. For the restorecon command, run: {}",
-            head(uid, "head "),
-            boot_set.name,
-            ctl("--head", uid, "doctor"),
+            t"a wrong SELinux label may keep the web server of {head(uid, 'head ')} from serving {boot_set.name}. "
+            t"For the restorecon command, run: {ctl('--head', uid, 'doctor')}"
         )
         for boot_set in sets
         for uid in boot_set.mislabelled
@@ -70,12 +67,12 @@ def describe_mislabelled(sets: Iterable[SetHeads]) -> list[Message]:
 
 def format_warnings(warnings: Iterable[Text]) -> list[Message]:
     """Return a line for each warning."""
-    return [Message("Warning: {}", warning) for warning in warnings]
+    return [Message(t"Warning: {warning}") for warning in warnings]
 
 
 def format_list_footer(kind: ObjectKind, platform_command: str | None, *, is_empty: bool) -> Iterator[Text]:
     """Yield the line below a table of objects, if it needs one."""
     if platform_command:
-        yield Message("The platform's objects are not listed. For them, run: {}", help_command(platform_command))
+        yield Message(t"The platform's objects are not listed. For them, run: {help_command(platform_command)}")
     elif is_empty:
         yield f"There is no {kind.noun}."

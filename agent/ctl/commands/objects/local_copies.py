@@ -1,7 +1,5 @@
 """What the records do not say about an object's files: the size of some, and the release of a kernel."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from agent.ctl.client.api import ApiResponse, request

@@ -1,7 +1,5 @@
 """The kinds of objects, and typed access to their records."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -133,7 +131,7 @@ class ReceivedObject(Struct, frozen=True):
         """Raise CliError if it is frozen."""
         if self.is_frozen:
             unfreeze = ctl(self.kind.plural, "set", self.argument, "--no-frozen")
-            raise CliError(Message("cannot {}: it is frozen. To allow changes: {}", doing, unfreeze), code="frozen")
+            raise CliError(Message(t"cannot {doing}: it is frozen. To allow changes: {unfreeze}"), code="frozen")
 
 
 def read_warnings(reply: ApiResponse[Any, ChangeMeta]) -> list[Message]:

@@ -1,7 +1,5 @@
 """`rm` of images, boot configurations and repositories."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from agent.ctl.client.api import request
@@ -70,7 +68,7 @@ def _delete(
                 endpoint = stored.kind.endpoints.delete.at(stored.uid)
                 reply = request(agent, endpoint, doing=f"remove {stored.label}", if_match=stored.etag)
                 removed.append(RemovedObject(stored, read_warnings(reply)))
-    except (CliError, KeyboardInterrupt):
+    except CliError, KeyboardInterrupt:
         eprint_result(Result(Removal(removed, image_names), views.removal_done, json=None))
         raise
     return removed

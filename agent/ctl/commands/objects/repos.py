@@ -1,7 +1,5 @@
 """cw-headctl repos: its options, and the list of the repositories."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The values that `show`, `add`, `set` and `rm` return, and that their views render."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 

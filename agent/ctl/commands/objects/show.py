@@ -1,7 +1,5 @@
 """`show` of an image, a boot configuration or a repository."""
 
-from __future__ import annotations
-
 from agent.ctl.commands.objects import views
 from agent.ctl.commands.objects.local_copies import LocalCopies
 from agent.ctl.commands.objects.lookup import find_bootconfigs, get_object, list_names

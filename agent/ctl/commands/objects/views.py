@@ -1,7 +1,5 @@
 """The output of `show`, `add`, `set` and `rm`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -117,7 +115,8 @@ def object_change(change: ObjectChange) -> Iterator[Block]:
     yield _SUMMARIES[change.outcome].format(label=change.label, fields=", ".join(change.changed_fields))
     yield from format_warnings(change.warnings)
     if change.can_roll_back:
-        yield Message("To roll back: {}", ctl(change.after.kind.plural, "rollback", change.after.argument))
+        rollback = ctl(change.after.kind.plural, "rollback", change.after.argument)
+        yield Message(t"To roll back: {rollback}")
     if change.copies:
         yield from copy_count(change.copies)
     if change.rollout:
@@ -127,7 +126,7 @@ def object_change(change: ObjectChange) -> Iterator[Block]:
 def copy_count(copies: CopyCount) -> Iterator[Block]:
     """Render on how many heads each file is."""
     if copies.failure is not None:
-        yield Message("It is not known which heads have the files: {}", copies.failure)
+        yield Message(t"It is not known which heads have the files: {copies.failure}")
     for field, holders in copies.holders.items():
         line = f"The {field} is on {len(holders.present)} of {format_count(copies.head_count, 'head')}"
         if holders.fetching:
@@ -137,7 +136,7 @@ def copy_count(copies: CopyCount) -> Iterator[Block]:
         line += "."
         if holders.missing or holders.damaged:
             sync = ctl("--all-heads", "files", "sync", *operands(holders.filename))
-            yield Message("{} For the others: {}", line, sync)
+            yield Message(t"{line} For the others: {sync}")
         else:
             yield line
 
@@ -184,7 +183,7 @@ def removal_done(removal: Removal) -> Iterator[Block]:
             yield from _list_settings(removed.stored, removal.image_names)
         yield from format_warnings(removed.warnings)
     if removal.may_free_space:
-        yield Message("To see when the space can be freed: {}", ctl("files", "unused"))
+        yield Message(t"To see when the space can be freed: {ctl('files', 'unused')}")
 
 
 def _list_settings(bootconfig: ReceivedObject, image_names: Mapping[str, str]) -> Iterator[Block]:

@@ -1,7 +1,5 @@
 """The output of the subcommands of `services` that change something on one head."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from agent.base.text.advice import Message, ctl, operands
@@ -38,7 +36,7 @@ def action_report(report: ActionReport) -> Iterator[Block]:
     for service, step in report.steps:
         if step.journal_lacks_cause and service.name in names:
             names.remove(service.name)
-            yield Message("For {}, {}.", service.name, NO_CAUSE)
+            yield Message(t"For {service.name}, {NO_CAUSE}.")
     if names:
         yield advise_logs(names)
 
@@ -55,7 +53,7 @@ def standby_plan(heads: Mapping[str, HeadServices]) -> Iterator[Message]:
     """Say where a restart on all heads will skip a service. `heads` is by label."""
     for label, services in heads.items():
         for name in services.standbys:
-            yield Message("{}: {} is {}, so it is skipped.", label, name, describe_standby(services.before[name]))
+            yield Message(t"{label}: {name} is {describe_standby(services.before[name])}, so it is skipped.")
 
 
 def describe_survivors(results: Sequence[ServiceResult]) -> Iterator[Message]:
@@ -63,7 +61,7 @@ def describe_survivors(results: Sequence[ServiceResult]) -> Iterator[Message]:
     for service in results:
         if pids := [str(pid) for step in service.actions for pid in step.survivors]:
             listed = join_some(pids, _MAX_PIDS)
-            yield Message("Processes from before the restart of {} still run (PID {}).", service.name, listed)
+            yield Message(t"Processes from before the restart of {service.name} still run (PID {listed}).")
 
 
 def _select_journals(report: ActionReport) -> list[str]:
@@ -85,7 +83,7 @@ def _may_have_logged(service: ServiceResult, step: ActionResult) -> bool:
 
 def advise_logs(names: Sequence[str]) -> Message:
     """Return the advice to read the journal of services."""
-    return Message("To see why: {}", ctl("services", "logs", *operands(*names)))
+    return Message(t"To see why: {ctl('services', 'logs', *operands(*names))}")
 
 
 def pauses(paused_until: Mapping[str, str]) -> Iterator[Block]:

@@ -1,7 +1,5 @@
 """cw-headctl services ls, status and show."""
 
-from __future__ import annotations
-
 from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_decoding import ReceivedDetails

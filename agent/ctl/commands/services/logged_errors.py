@@ -1,7 +1,5 @@
 """Asks for the errors that services have logged since an action that systemd calls successful."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

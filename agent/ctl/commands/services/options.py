@@ -1,7 +1,5 @@
 """The subcommands and options of `cw-headctl services`."""
 
-from __future__ import annotations
-
 from argparse import Action, ArgumentParser, ArgumentTypeError, Namespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the names of a restart mean on one head, for the plan of a restart on all heads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
@@ -109,5 +107,5 @@ def find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
                 named[name] = service
     for service in before.values():
         if service.state == "unknown":
-            raise CliError(Message("{}: {}", service.name, service.explanation))
+            raise CliError(Message(t"{service.name}: {service.explanation}"))
     return HeadServices(matches, unknown, before, named, standbys)

@@ -3,8 +3,6 @@
 cw-headctl decides that, so it also holds for a head whose agent is older.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -93,4 +91,4 @@ def find_unrestarted(heads: Iterable[tuple[HeadServices, Sequence[ServiceResult]
 def describe_unrestarted(names: Sequence[str]) -> Iterator[Message]:
     """Render the result of `find_unrestarted`."""
     for name in names:
-        yield Message("No head has restarted {}. To start a disabled service, name it without --all-heads.", name)
+        yield Message(t"No head has restarted {name}. To start a disabled service, name it without --all-heads.")

@@ -1,7 +1,5 @@
 """The output of the subcommands of `services` that only read."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 
@@ -47,7 +45,7 @@ def list_for_terminal(services: Sequence[Service]) -> Iterator[Block]:
     for service in services:
         if service.level != "ok":
             yield ""
-            yield Message("{}: {}", service.name, service.explanation)
+            yield Message(t"{service.name}: {service.explanation}")
             if next_command := service.next_command:
                 yield Labelled("  ", next_command)
 
@@ -72,10 +70,10 @@ def _row(label: str, text: Text | Command) -> Labelled:
 
 def _describe_state(details: ServiceDetails) -> Iterator[Line]:
     service = details.service
-    yield _row("state", Message("{}: {}", service.state, service.explanation))
-    status = Message("{}: {} ({})", service.status, service.active_state, service.sub_state)
+    yield _row("state", Message(t"{service.state}: {service.explanation}"))
+    status = Message(t"{service.status}: {service.active_state} ({service.sub_state})")
     if service.since:
-        status = Message("{} {}", status, moment(service.since, "since "))
+        status = Message(t"{status} {moment(service.since, 'since ')}")
     yield _row("status", status)
     if service.enabled:
         yield _row("enabled", service.enabled)
@@ -101,7 +99,7 @@ def _describe_start_conditions(details: ServiceDetails) -> Iterator[Line]:
     if details.triggers:
         yield _row("started by", ", ".join(details.triggers))
     if details.stale:
-        yield _row("unit file", Message("changed on disk. Run: {}", command("systemctl", "daemon-reload", root=True)))
+        yield _row("unit file", Message(t"changed on disk. Run: {command('systemctl', 'daemon-reload', root=True)}"))
 
 
 def _describe_recovery(details: ServiceDetails) -> Iterator[Line]:
@@ -125,7 +123,7 @@ def _not_started_reason(details: ServiceDetails) -> Text | None:
     service = details.service
     if service.should_run and service.status == "down" and not (details.attempted or details.missing):
         return Message(
-            "systemd has not tried to start it since boot. To see why: {}", command("journalctl", "-b", "_PID=1")
+            t"systemd has not tried to start it since boot. To see why: {command('journalctl', '-b', '_PID=1')}"
         )
     return None
 
@@ -135,8 +133,9 @@ def _describe_decision(details: ServiceDetails) -> Text | None:
         return None
     reason = Message.from_steps(details.decision_steps, details.decision)
     if details.next_restart is None:
-        return Message("does not restart it: {}", reason)
-    return Message("restarts it in {} s: {}", f"{details.next_restart:.0f}", reason)
+        return Message(t"does not restart it: {reason}")
+    seconds = f"{details.next_restart:.0f}"
+    return Message(t"restarts it in {seconds} s: {reason}")
 
 
 def _describe_journal(status: ServiceStatus) -> Iterator[Line]:
@@ -198,11 +197,11 @@ def event_for_terminal(event: ServiceEvent) -> Iterator[Block]:
 
 def _describe_row(row: ReceivedRow) -> Message:
     if row.is_gone:
-        return Message("gone")
+        return Message(t"gone")
     service = row.decode()
     if service.state == "ready":
         return Message.of(service.state)
-    return Message("{}: {}", service.state, service.explanation)
+    return Message(t"{service.state}: {service.explanation}")
 
 
 def format_utc(unix_time: float) -> str:

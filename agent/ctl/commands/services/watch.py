@@ -1,7 +1,5 @@
 """cw-headctl services watch: the changes of services, as a stream of Server-Sent Events."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from typing import Any
@@ -54,7 +52,7 @@ class _ServiceWatch:
                 if not has_started or err.exit_status in (ExitStatus.USAGE, ExitStatus.DENIED):
                     raise
                 if is_connected:
-                    print_error(Message("{}. Connecting again", err))
+                    print_error(Message(t"{err}. Connecting again"))
                 is_connected = False
             time.sleep(_RECONNECT_DELAY)
 

@@ -1,7 +1,5 @@
 """Drafts the configuration from the present file, the options and the operator's answers. It writes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple

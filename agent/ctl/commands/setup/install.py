@@ -1,7 +1,5 @@
 """cw-headctl setup: configure this head, start the agent, and check it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess
@@ -36,7 +34,7 @@ _UNITS = (system_files.SOCKET_UNIT, system_files.SERVICE_UNIT)
 def install_agent(arguments: Arguments) -> Result[Setup]:
     """Write the configuration, apply it, start the agent, and check the head."""
     if IS_PIP and (problem := pip_checks.find_problem()):
-        raise CliError(Message("cannot set up this installation: {}", problem))
+        raise CliError(Message(t"cannot set up this installation: {problem}"))
     done: list[str] = []
     with after_changes(done):
         return _set_up(arguments, done)

@@ -1,7 +1,5 @@
 """The options of cw-headctl setup."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.base.arguments.options import CommaList

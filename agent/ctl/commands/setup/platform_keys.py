@@ -3,8 +3,6 @@
 The default names of these keys are guesses. The file has secrets, so only names of keys are printed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """cw-headctl setup --remove."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -38,4 +36,4 @@ def remove_agent(arguments: Arguments) -> Result[Uninstallation] | Result[None]:
 def _describe_consequences(config: Config) -> Iterator[Line]:
     yield "This stops the agent, and removes its units and its polkit rule."
     if (config.state.directory / "etcd.yaml").exists():
-        yield Message("This head is in a cluster, which may lose its quorum. To leave it first, run: {}", ctl("leave"))
+        yield Message(t"This head is in a cluster, which may lose its quorum. To leave it first, run: {ctl('leave')}")

@@ -1,7 +1,5 @@
 """The output of cw-headctl setup, and the values that it renders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Declares a command: its function, the heads on which it works, and its synonyms."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from typing import Literal

@@ -1,7 +1,5 @@
 """What a plan or a result adds to its promise of an undo while the trash is in the way on a full disk."""
 
-from __future__ import annotations
-
 from agent.ctl.display.blocks import Diagnostic
 
 EARLY_DELETION = Diagnostic(

@@ -1,7 +1,5 @@
 """Tells the operator which tokens end with a head's membership."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from agent.base.text.advice import Message, moment, new_token_command
@@ -20,8 +18,8 @@ def describe_tokens(tokens: Mapping[str, TokenRecord], *, have_ended: bool = Fal
     for token_id, token in sorted(tokens.items(), key=lambda item: item[1].expires, reverse=True)[:_MAX_SHOWN]:
         permissions = ", ".join(token.permissions)
         end = moment(token.expires, "at ")
-        yield Labelled("  ", Message("{} of {} ({}), which would expire {}", token_id, token.subject, permissions, end))
+        yield Labelled("  ", Message(t"{token_id} of {token.subject} ({permissions}), which would expire {end}"))
     if len(tokens) > _MAX_SHOWN:
         yield f"  and {len(tokens) - _MAX_SHOWN} more"
     if have_ended:
-        yield Message("Their clients need new ones from a head that stays, such as: {}", new_token_command())
+        yield Message(t"Their clients need new ones from a head that stays, such as: {new_token_command()}")

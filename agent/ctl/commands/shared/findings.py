@@ -1,7 +1,5 @@
 """Reads the findings of an agent's report, and formats findings for people."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Any, NamedTuple
@@ -56,9 +54,9 @@ def format_findings(findings: Iterable[Finding]) -> list[Line]:
 def _format_finding(finding: Finding) -> Iterator[Line]:
     id_ = f" [{finding.id}]" if finding.id else ""
     subject = Message.join(", ", map(head, finding.subject.split(", ")))  # What is not a head keeps its text.
-    sentence = Message("{}, {}: {}{}", finding.check, subject, finding.description, id_)
+    sentence = Message(t"{finding.check}, {subject}: {finding.description}{id_}")
     if finding.ignored:
-        id_first = Message("{}, {}{}: {}", finding.check, subject, id_, finding.description)
+        id_first = Message(t"{finding.check}, {subject}{id_}: {finding.description}")
         yield Variant(Labelled(_IGNORED, sentence), Labelled(_IGNORED, id_first, may_cut=True))
         return
     yield Labelled(f"{finding.level:<8} ", sentence)

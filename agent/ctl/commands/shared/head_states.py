@@ -1,7 +1,5 @@
 """The order of the states of heads, and their roles in the database."""
 
-from __future__ import annotations
-
 from agent.doctor.wire import DatabaseMember, MembersLine
 
 STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")

@@ -1,7 +1,5 @@
 """What the commands share that form, join or leave a cluster."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 import sys

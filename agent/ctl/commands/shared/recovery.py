@@ -1,7 +1,5 @@
 """What a head keeps if it continues alone, for `database recover` and `heads evict --force`."""
 
-from __future__ import annotations
-
 from agent.cluster.wire import PLAN_RECOVERY
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint

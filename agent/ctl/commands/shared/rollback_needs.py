@@ -1,7 +1,5 @@
 """The lines of a plan or a result about the rollbacks that it affects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from agent.files.wire import RollbackNeed

@@ -1,7 +1,5 @@
 """Lets a command clean up when its session is lost, or it is terminated."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """The value of an option that takes one URL."""
 
-from __future__ import annotations
-
 import re
 
 from agent.ctl.display.output import print_usage_warning

@@ -1,7 +1,5 @@
 """Formats the figures of a report. A function returns None if its part of the report is not known."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
@@ -27,9 +25,9 @@ def format_services(services: ServicesLine | None, word: str) -> Message | None:
     for name, end in services.paused.items():
         until = moment(f"{end[:16]}Z", "until ")
         if name == "*":
-            parts.append(Message("restarts paused {}", until))
+            parts.append(Message(t"restarts paused {until}"))
         else:
-            parts.append(Message("restarts of {} paused {}", name, until))
+            parts.append(Message(t"restarts of {name} paused {until}"))
     return Message.join("; ", parts)
 
 

@@ -1,7 +1,5 @@
 """The services of all heads as one grid."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple

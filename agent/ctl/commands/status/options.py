@@ -1,7 +1,5 @@
 """The options of `cw-headctl status`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.commands.shared.declaration import set_command

@@ -1,7 +1,5 @@
 """The value that `status` returns, and what follows from it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct

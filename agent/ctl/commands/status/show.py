@@ -1,7 +1,5 @@
 """cw-headctl status: requests the report of a head, and the services of all heads."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 

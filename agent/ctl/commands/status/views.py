@@ -1,7 +1,5 @@
 """The output of `status`: a page for one head, or a row for each with --all-heads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
@@ -163,7 +161,7 @@ def _describe_services(status: Status) -> Iterator[Block]:
     else:
         advice = ctl("--all-heads", "status")
     names = Message.join(", ", map(head, status.troubled))
-    yield Message("A service on {} needs attention. To see why: {}", names, advice)
+    yield Message(t"A service on {names} needs attention. To see why: {advice}")
 
 
 def _summarize(status: Status) -> Iterator[Line]:

@@ -1,7 +1,5 @@
 """cw-headctl token ls and revoke."""
 
-from __future__ import annotations
-
 from agent.base.api.wire import Changed
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import AgentEndpoint

@@ -1,7 +1,5 @@
 """cw-headctl token make, also with --join."""
 
-from __future__ import annotations
-
 from msgspec.structs import asdict
 
 from agent.base.text.advice import Message, ctl
@@ -29,7 +27,7 @@ def make_token(arguments: Arguments) -> Result[Token] | Result[Invitation]:
     permissions = tuple(name for text in lists for name in split_list(text))
     if not (arguments.lifespan and permissions):
         example = ctl("token", "--lifespan", "7d", "--permissions", "HeadsRead", root=True)
-        reason = Message("cannot make a token: add --join, or --lifespan and --permissions. For example: {}", example)
+        reason = Message(t"cannot make a token: add --join, or --lifespan and --permissions. For example: {example}")
         raise CliError(reason, ExitStatus.USAGE)
     body = TokenRequest(permissions, arguments.lifespan, arguments.subject or "root")
     reply = request(arguments.agent, MAKE_TOKEN, body, doing="make a token")
@@ -54,6 +52,6 @@ def _request_invitation(agent: AgentEndpoint, lifespan: str) -> Invitation:
         raise CliError(f"cannot {_INVITE}: other heads cannot reach this one. Check [api] listen and url")
     if reply.stale_seconds is not None:
         reason = "the database has no quorum, so no head can join"
-        raise CliError(Message("cannot {}: {}. To see which etcd members are down: {}", _INVITE, reason, ctl("status")))
+        raise CliError(Message(t"cannot {_INVITE}: {reason}. To see which etcd members are down: {ctl('status')}"))
     made = request(agent, MAKE_TOKEN, TokenRequest(("HeadsJoin",), lifespan, "join"), doing=_INVITE).data
     return Invitation(head.url, made.token, read_ca_sha256(agent, _INVITE), made.expires)

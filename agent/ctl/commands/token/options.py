@@ -1,7 +1,5 @@
 """The subcommands and options of cw-headctl token."""
 
-from __future__ import annotations
-
 from argparse import SUPPRESS, ArgumentParser
 from functools import partial
 

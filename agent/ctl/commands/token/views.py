@@ -1,7 +1,5 @@
 """The output of cw-headctl token, and the values that it renders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
@@ -56,7 +54,7 @@ def token_list(listed: TokenList) -> Iterator[Block]:
     if listed.unlisted_until:
         date = listed.unlisted_until[:10]
         yield f"Tokens from before the upgrade are not listed, and may be valid until {date}."
-        yield Message("To revoke one by its claim jti: {}", ctl("token", "revoke", "ID", root=True))
+        yield Message(t"To revoke one by its claim jti: {ctl('token', 'revoke', 'ID', root=True)}")
     elif not rows:
         yield "There are no tokens."
 

@@ -1,7 +1,5 @@
 """The rule that guesses a directory by its name, or by the ending of its path. A web server may have an alias."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Set
 from functools import cached_property

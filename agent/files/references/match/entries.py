@@ -1,7 +1,5 @@
 """The files and directories that the rules for guesses compare with words. Case and quotes do not count."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator
 from functools import cache, cached_property

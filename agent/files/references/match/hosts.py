@@ -1,7 +1,5 @@
 """Decides whether a URL may lead to a head."""
 
-from __future__ import annotations
-
 from collections.abc import Set
 from ipaddress import ip_address
 

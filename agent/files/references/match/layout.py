@@ -13,8 +13,6 @@
     node/opt/site/site-packages/
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """Decides which file a field `filename` or a URL names, for the checks that run without a scan. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from agent.files.objects.filename_fields import list_suffixes

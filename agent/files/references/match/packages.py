@@ -1,7 +1,5 @@
 """Recognizes the files of a mirror by their names, so that a search need not open each. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from agent.files.references.match.store_index import name_of

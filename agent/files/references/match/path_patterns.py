@@ -1,7 +1,5 @@
 """Matches a path against many patterns, in a time that does not depend on their number."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 _KEY_LENGTH = 8

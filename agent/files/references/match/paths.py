@@ -1,7 +1,5 @@
 """The rule that looks a word up as a path. It is quick, and the only one whose edges can be certain."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 from typing import NamedTuple

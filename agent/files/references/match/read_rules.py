@@ -6,8 +6,6 @@ The examples use the store that `layout` describes. `certain(path)`, `explicit(p
 of the file's exact path, of a URL on a head that ends with its name, and of its bare name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@
 2. In a source tree, a text that a script singles out is read in full.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Set
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Finds the software that a site has installed into a root file system, among the site's own scripts. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

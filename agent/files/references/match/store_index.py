@@ -1,7 +1,5 @@
 """The paths that a word can name: the files, directories and links of the store. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 

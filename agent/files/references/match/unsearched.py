@@ -1,7 +1,5 @@
 """Looks up paths in `[files] unsearched`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from agent.files.references.match.keep_patterns import KeepPatterns

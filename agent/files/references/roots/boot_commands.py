@@ -4,8 +4,6 @@ After `chain`, `source` or `CONFIG`, a menu can have any name. The texts beside 
 not match a configuration file or a script. The tests run each example through grep.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Keeps the words of the objects' fields from one search to the next. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from agent.files.references.words.scanner import scan_field

@@ -1,7 +1,5 @@
 """Where the graph begins: the fields of the objects, and the names that they had. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from agent.base.text.advice import Text

@@ -1,7 +1,5 @@
 """Finds the paths that fstab, a mount unit or a table of exports names, each with the number of its line. Pure."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -18,8 +18,6 @@ For example, the store is `/store`, the key has `/srv/tftp`, and that directory 
    site's walk lists its target, and adds `/mnt/dvd/EFI/BOOT/grub.cfg`. The rest of the medium is not listed.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections import deque
@@ -28,8 +26,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache, partial
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from agent.base.disks.mounts import find_missing_mount
 from agent.config.mode import Mode

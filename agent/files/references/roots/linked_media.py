@@ -4,8 +4,6 @@ A vendor has written most of them, and they are about the medium's own files. Bu
 so no text is ignored only because of where it is, and in doubt a word counts like any other.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import defaultdict

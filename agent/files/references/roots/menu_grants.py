@@ -4,8 +4,6 @@ They set an ACL, because the group often belongs to a daemon, and others must no
 They change nobody else's effective access.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The objects in the agent's own records, as a source of references."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Set
 from dataclasses import replace
 from math import inf
@@ -76,10 +74,9 @@ class RecordObjects:
                 until = rfc3339(released_names.expiry_time(release, now, files))
                 raise Unavailable(
                     Message(
-                        "cannot know which files are needed {} (files.trash_ttl): backup {} was "
-                        "restored, and the newer objects of the damaged database could not be read",
-                        moment(until, "until "),
-                        release.name,
+                        t"cannot know which files are needed {moment(until, 'until ')} (files.trash_ttl): backup "
+                        t"{release.name} was restored, and the newer objects of the damaged database could not be "
+                        t"read"
                     ),
                     code=REFERENCES_UNKNOWN,
                 )

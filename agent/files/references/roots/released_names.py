@@ -5,8 +5,6 @@ an object also writes a record of `Kind.RELEASE` with these names. The record do
 names that object, and the object is deleted or has no file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hashlib
@@ -26,7 +24,7 @@ from agent.base.errors import AgentError
 from agent.base.text.advice import Text
 from agent.config import FilesConfig
 from agent.files.objects.links import NOUNS, Link, find_links_without_file
-from agent.files.retention import kept_until
+from agent.files.retention import Retention
 from agent.files.unused_rules import MIN_AGE_WITHOUT_LEASES
 from agent.records.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
 from agent.records.record import OBJECT_KINDS, Kind, Record
@@ -169,7 +167,7 @@ def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig, 
         key = "files.trash_ttl"
     if is_expired(release, now, files):
         return f"{cause}. It is kept until the clock is known to be right ({key})"
-    return kept_until(cause, expiry_time(release, now, files), key)
+    return Retention(cause, expiry_time(release, now, files), key)
 
 
 async def agree_on_periods(store: RecordStore, now: datetime, files: FilesConfig) -> FilesConfig:

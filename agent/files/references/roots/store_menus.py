@@ -1,7 +1,5 @@
 """The menus that are in the store, because it is a TFTP root or a link there leads into it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 
 from agent.files.references.match.layout import Layout

@@ -3,8 +3,6 @@
 Most of them are mirrors, home directories or root file systems. Those must neither be read nor stop a cleanup.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from itertools import islice, takewhile

@@ -1,7 +1,5 @@
 """What a head remembers of text files from one search to the next, also across a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set

@@ -1,7 +1,5 @@
 """Runs the searches that other heads request. One search serves all requests that wait for it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Gives all searches of one command the same ID, so that each other head scans its store only once for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Looks for the paths that words may name, and that no scan lists: hidden ones, and those behind a mount or a link."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """Recognizes checksums and signatures. They stay with their file, and keep nothing else. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ In `/api/v1/image/gpu/content`, `gpu` is the *key*: the image's name or uid. The
 with `*`, so a key may be a pattern. The key `*` keeps all images.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 

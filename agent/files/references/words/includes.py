@@ -1,7 +1,5 @@
 """Finds the files that a menu has a node read next. They can have any name, such as that of their node. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

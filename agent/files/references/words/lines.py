@@ -3,8 +3,6 @@
 A regular expression holds the GIL, and so stops the event loop, also from a thread. So each call gets a bounded piece.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from io import StringIO

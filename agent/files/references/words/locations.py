@@ -3,8 +3,6 @@
 A node reaches the store over the network. The other words of its configuration are about its own files.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 

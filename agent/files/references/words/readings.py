@@ -3,8 +3,6 @@
 The language of a text is not known, so all readings count.
 """
 
-from __future__ import annotations
-
 import binascii
 import html
 import quopri

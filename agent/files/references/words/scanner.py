@@ -1,7 +1,5 @@
 """Finds the words with which a text may name files. Fields of objects and text files are scanned alike. Pure."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 A secret can look like a name with variables, so its words keep files like any others. But no answer quotes them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

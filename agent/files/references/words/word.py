@@ -1,7 +1,5 @@
 """The words of a text. Heads store and exchange them, so the order of the fields must not change."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """`database check` counts only the records that it has read."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.ctl.display.errors import ExitStatus

@@ -1,7 +1,5 @@
 """The files of `database save`."""
 
-from __future__ import annotations
-
 import errno
 import gzip
 import os

@@ -1,7 +1,5 @@
 """cw-headctl files against a scripted agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
@@ -30,8 +28,8 @@ def chmod(mode: str, path: str) -> advice.Command:
 
 def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
     kept = [KeptFile(f"young{n}", "is only 5 s old") for n in range(1000)]
-    kept.append(KeptFile.of("old/a.iso", advice.Message("old is not writable. Run: {}", chmod("g+w", "old"))))
-    skipped = [KeptFile.of("secret", advice.Message("is not readable. Run: {}", chmod("g+rx", "secret")))]
+    kept.append(KeptFile.of("old/a.iso", advice.Message(t"old is not writable. Run: {chmod('g+w', 'old')}")))
+    skipped = [KeptFile.of("secret", advice.Message(t"is not readable. Run: {chmod('g+rx', 'secret')}"))]
     answer = files([FILE], kept, kept_total=3000, skipped=skipped)
     with scripted(tmp_path, {"GET /head/files/unused": answer}) as agent:
         lines = ctl(agent.socket, "files", "unused").stdout.splitlines()
@@ -108,7 +106,8 @@ def test_the_command_that_restores_a_file_is_whole_at_a_terminal(tmp_path: Path,
 
 
 def test_the_command_in_the_reason_of_a_kept_file_has_its_own_line(tmp_path: Path) -> None:
-    reason = advice.Message("is immutable. Run: {}", advice.command("chattr", "-i", "old."))
+    make_mutable = advice.command("chattr", "-i", "old.")
+    reason = advice.Message(t"is immutable. Run: {make_mutable}")
     with scripted(tmp_path, {"GET /head/files/unused": files([], [KeptFile.of("old.", reason)])}) as agent:
         assert on_screen(agent.socket, "files")[-1].strip() == "chattr -i old."
 
@@ -131,7 +130,7 @@ def test_a_terminal_gets_one_line_for_an_unwritable_tree_and_a_pipe_its_rows(tmp
 @pytest.mark.parametrize("count", [1, 2], ids=["without undo", "with undo"])
 def test_the_commands_for_a_tree_stay_on_one_line(tmp_path: Path, name: str, count: int) -> None:
     grant, undo = tree_access_commands([f"/srv/store/{name}"], 0)
-    reason = advice.Message("Run it: {}", grant)
+    reason = advice.Message(t"Run it: {grant}")
     answer = files([], [], access=[KeptFile.of("el7", add_undo(reason, undo) if count == 2 else reason)])
     with scripted(tmp_path, {f"{REMOVAL}?dry_run=1&recursive=1": answer}) as agent:
         lines = map(str.strip, on_screen(agent.socket, "files", "rm", "--recursive", "el7"))
@@ -150,7 +149,7 @@ def test_a_terminal_gets_the_trash_to_empty_by_directory(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("words", [("unused",), ("rm",), ("rm", "0.iso"), ("rm", "--recursive", "iso")])
 def test_a_terminal_gets_a_shared_remedy_and_the_private_files_once(tmp_path: Path, words: tuple[str, ...]) -> None:
-    kept = [KeptFile.of(f"{n}.iso", advice.Message("closed. Run: {}", chmod("g+w", "/s"))) for n in range(9)]
+    kept = [KeptFile.of(f"{n}.iso", advice.Message(t"closed. Run: {chmod('g+w', '/s')}")) for n in range(9)]
     kept += [KeptFile(f"etc/{n}", "is private", private=True) for n in range(6)]
     requests = ("GET /head/files/unused", PLAN, f"{REMOVAL}?dry_run=1", f"{REMOVAL}?dry_run=1&recursive=1")
     with scripted(tmp_path, dict.fromkeys(requests, files([], kept, private_total=6))) as agent:

@@ -1,7 +1,5 @@
 """The commands that `files usage DIR` prints."""
 
-from __future__ import annotations
-
 from agent.files.wire import DirectoryUsage, UsageEntry
 from tests.support.ctl.running import THREE_HEADS, TWO, heads_answer
 from tests.support.ctl.scripted_agent import ok, scripted

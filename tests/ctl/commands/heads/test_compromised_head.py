@@ -1,7 +1,5 @@
 """cw-headctl heads evict HEAD --compromised."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """cw-headctl heads against a scripted agent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """cw-headctl heads ok-to-stop against a scripted agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Objects and files change while a command plans or asks. It touches only what it has shown."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

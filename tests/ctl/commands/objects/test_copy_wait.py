@@ -20,7 +20,7 @@ from tests.support.ctl.virtual_time import virtual_time
 __all__ = ["virtual_time"]
 
 FIELDS = {"uid": "a" * 32, "name": "a", "content": {"filename": "f"}}
-ADVICE = advice.Message("it is full. Run: {}", advice.ctl("files", "empty-trash"))
+ADVICE = advice.Message(t"it is full. Run: {advice.ctl('files', 'empty-trash')}")
 FULL = Outcome("f", CopyState.MISSING).blocked_by(FailureCause.NO_SPACE, "the disk is full")
 
 

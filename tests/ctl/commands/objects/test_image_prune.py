@@ -1,7 +1,5 @@
 """cw-headctl images ls, prune and restore, and files usage and restore, against a whole agent and a platform."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """`images add`, `set` and `rm` leave frozen objects alone, and overwrite nothing that they have not read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Rolling restarts, and the journal of a service, on three booted heads."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

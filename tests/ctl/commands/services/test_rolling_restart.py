@@ -1,7 +1,5 @@
 """services restart --rolling against scripted heads."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading
@@ -418,7 +416,8 @@ def test_the_agent_and_its_etcd_count_only_if_the_agent_is_ready(cluster: Cluste
 
 
 def test_the_advice_of_a_head_that_refuses_the_plan_names_that_head(cluster: Cluster) -> None:
-    reason = advice.Message("it is broken. Run: {}", advice.ctl("services", "stop", "dns"))
+    stop = advice.ctl("services", "stop", "dns")
+    reason = advice.Message(t"it is broken. Run: {stop}")
     cluster.before[TWO] = refused(503, str(reason), steps=reason.steps)
     assert f"cw-headctl --head {TWO} services stop dns" in cluster.run().stderr
 

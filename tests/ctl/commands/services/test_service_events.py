@@ -1,7 +1,5 @@
 """cw-headctl services watch, on the agent's own server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

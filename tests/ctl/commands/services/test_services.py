@@ -1,7 +1,5 @@
 """cw-headctl services against a scripted agent."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What `cw-headctl setup` asks and keeps when it changes a configuration. Nothing here changes the machine."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

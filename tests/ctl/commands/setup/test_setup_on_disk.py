@@ -1,7 +1,5 @@
 """What `cw-headctl setup` writes, removes, gives away and restarts. Each call runs in a chroot without systemctl."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

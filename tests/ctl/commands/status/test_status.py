@@ -1,7 +1,5 @@
 """cw-headctl status and doctor: the lines for a report."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`make record-answers`: run the commands of the scenarios against real agents. Needs root."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

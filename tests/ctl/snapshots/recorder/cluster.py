@@ -1,7 +1,5 @@
 """The scenarios of clusters: heads join, work, fail, and are removed."""
 
-from __future__ import annotations
-
 import signal
 
 from tests.ctl.snapshots.recorder.proxy import Recorder, recording

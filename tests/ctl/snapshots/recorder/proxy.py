@@ -1,7 +1,5 @@
 """Runs commands against a real agent, and records its answers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

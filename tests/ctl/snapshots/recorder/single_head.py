@@ -1,7 +1,5 @@
 """The scenario of one head: objects, files, services, backups, tokens, and wrong command lines."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

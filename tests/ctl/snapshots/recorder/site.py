@@ -1,7 +1,5 @@
 """The heads of a recording: real agents with real databases, each with a fake systemd on a real bus."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace

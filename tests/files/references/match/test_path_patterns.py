@@ -1,7 +1,5 @@
 """Many patterns at once."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """What a site adds to a root file system: its configuration, its scripts, and software."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.files.references.match.layout import MAX_SMALL_TREE

@@ -1,7 +1,5 @@
 """Each host file is read with the quoting of its own format."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The remedy for a closed directory, run by root: it opens the menus and the way to them, and nothing else."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

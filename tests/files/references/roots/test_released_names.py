@@ -1,7 +1,5 @@
 """Names that an object no longer has count as references for some time."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

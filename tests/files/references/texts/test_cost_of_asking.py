@@ -1,7 +1,5 @@
 """One request costs each other head one request and one search, however many heads there are."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """The texts of a kept root that no path leads to, and those that a script singles out in a source tree."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.files.references.match.layout import MAX_SMALL_TREE

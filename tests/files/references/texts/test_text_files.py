@@ -1,7 +1,5 @@
 """References through small text files of the store."""
 
-from __future__ import annotations
-
 import tracemalloc
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What the text files of one head name counts on all heads."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

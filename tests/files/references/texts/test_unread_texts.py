@@ -1,7 +1,5 @@
 """A needed text that cannot be read is named, and keeps what it last named. What `keep` protects is a root."""
 
-from __future__ import annotations
-
 import base64
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The cost of a text is bounded, whatever its shape, and its references are still found."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gzip
@@ -10,9 +8,9 @@ import json
 import random
 import tarfile
 from collections.abc import Sequence
+from typing import override
 
 import pytest
-from typing_extensions import override
 
 from agent.files.paths import add_aliases
 from agent.files.references.texts.reader import (

@@ -1,7 +1,5 @@
 """For any input, the parsers of texts, paths and file headers return a result that can be used and stored."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import os

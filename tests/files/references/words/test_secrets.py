@@ -1,7 +1,5 @@
 """No answer quotes a password's hash, or a password or a token in a URL. What they may mean is still kept."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,17 +1,15 @@
 """A file stays in whatever way a script names it, and ordinary scripts keep no other files."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import override
 
 import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from typing_extensions import override
 
 from agent.base.text.formatting import rfc3339
 from agent.files.references.words.scanner import scan_field

@@ -1,7 +1,5 @@
 """cw-headctl bootconfigs ls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The subcommands and options of `cw-headctl bootconfigs`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.commands.objects.bootconfigs.listing import list_bootconfigs

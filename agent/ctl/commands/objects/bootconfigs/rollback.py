@@ -1,7 +1,5 @@
 """cw-headctl bootconfigs rollback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct, structs

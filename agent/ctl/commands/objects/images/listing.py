@@ -1,7 +1,5 @@
 """cw-headctl images ls."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import asdict

@@ -1,7 +1,5 @@
 """The subcommands and options of `cw-headctl images`."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 from agent.ctl.commands.objects.field_arguments import FIELD_PREFIX

@@ -1,7 +1,5 @@
 """The output of `images ls`, `prune` and `restore`, and the values that it renders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
@@ -74,9 +72,9 @@ def image_list(listed: ImageList) -> Iterator[Block]:
     rows = [_make_row(image, listed.copies) for image in listed.images]
     yield Table(("name", "size", "age", Prose("used by"), "copies"), rows)
     if listed.usage_failure is not None:
-        yield Message("Warning: {}", listed.usage_failure)
+        yield Message(t"Warning: {listed.usage_failure}")
     if unused := [image for image in listed.images if image.usage and image.usage.unused_for is not None]:
-        yield Message("{} of {} unused. To see them: {}", len(unused), len(rows), ctl("images", "ls", "--unused"))
+        yield Message(t"{len(unused)} of {len(rows)} unused. To see them: {ctl('images', 'ls', '--unused')}")
 
 
 def _make_row(image: ListedImage, copies: ImageCopies) -> tuple[object, ...]:
@@ -141,11 +139,11 @@ def unused_images(unused: UnusedImages) -> Iterator[Block]:
             yield f"{image.file_named_by} names the file of {_label(image)}."
         elif image.only_registered:
             removal = ctl("images", "rm", *operands(_label(image)))
-            yield Message("A prune leaves {}, which was only registered. To delete it, run: {}", _label(image), removal)
+            yield Message(t"A prune leaves {_label(image)}, which was only registered. To delete it, run: {removal}")
     for image in images:
         if image.command and not image.file_booted_by:
             deletion = Message.from_steps(image.command_steps, image.command)
-            yield Message("To delete the platform's {}, run: {}", image.name or image.uid, deletion)
+            yield Message(t"To delete the platform's {image.name or image.uid}, run: {deletion}")
     total = f"{format_count(len(images), 'unused image')}, {format_bytes(unused.freed_bytes)} to free."
     if not any(image.is_prunable for image in images):
         yield total
@@ -153,9 +151,9 @@ def unused_images(unused: UnusedImages) -> Iterator[Block]:
     if unused.prunable_bytes < unused.freed_bytes:
         total += f" A prune can free up to {format_bytes(unused.prunable_bytes)}."
     if unused.has_quorum:
-        yield Message("{} To delete the old ones: {}", total, ctl("images", "prune", "--older-than", "30d"))
+        yield Message(t"{total} To delete the old ones: {ctl('images', 'prune', '--older-than', '30d')}")
     else:
-        yield Message("{} {}", total, NO_REMOVAL_WITHOUT_QUORUM)
+        yield Message(t"{total} {NO_REMOVAL_WITHOUT_QUORUM}")
 
 
 def _make_unused_table(images: Sequence[ImageUsage]) -> Table:
@@ -192,11 +190,10 @@ def prune_done(done: PruneResult) -> Iterator[Block]:
         yield f"Already gone: {format_count(gone, 'image')}."
     if not done.prune:
         return
-    yield Message("Pruned {}. To undo it on this head: {}", _format_total(done), ctl("images", "restore", done.prune))
+    yield Message(t"Pruned {_format_total(done)}. To undo it on this head: {ctl('images', 'restore', done.prune)}")
     yield Message(
-        "The files cannot be removed for {}. After that, to move them to the trash: {}",
-        format_duration(done.min_age),
-        ctl("--all-heads", "files", "rm"),
+        t"The files cannot be removed for {format_duration(done.min_age)}. After that, to move them to the trash: "
+        t"{ctl('--all-heads', 'files', 'rm')}"
     )
     yield f"They can be restored from there for {format_duration(done.trash_ttl)}, or less if the disk gets full."
     if done.above_watermark:
@@ -214,7 +211,7 @@ def prune_undone(undo: UndoResult) -> Iterator[Block]:
     yield from _describe_kept("Not restored:", undo.kept)
     if undo.missing:
         names = ", ".join(undo.missing)
-        yield Message("Missing or corrupt on this head: {}. To see who has them: {}", names, ctl("status"))
+        yield Message(t"Missing or corrupt on this head: {names}. To see who has them: {ctl('status')}")
 
 
 def _describe_rollbacks(result: PruneResult) -> Iterator[Block]:
@@ -230,6 +227,6 @@ def _describe_kept(label: str, images: Sequence[KeptImage]) -> Iterator[Text]:
     for image in images:
         line = f"{label} {image.name or image.uid}: it {image.reason}."
         if deletion := Message.from_steps(image.command_steps, image.command or ""):
-            yield Message("{} To delete it, run: {}", line, deletion)
+            yield Message(t"{line} To delete it, run: {deletion}")
         else:
             yield line

@@ -1,7 +1,5 @@
 """How many heads have the files of an object, and the wait of `--wait` until all do."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -99,11 +97,12 @@ def _request_holders(agent: AgentEndpoint) -> HolderReport:
 def _give_up(stored: ReceivedObject, total: int, obstacles: Mapping[str, FetchObstacle | None]) -> CliError:
     timed_out = FetchObstacle("it did not finish before --timeout expired")
     reasons = [
-        Message(" {}: {}.", head(uid, "Head "), (obstacle or timed_out).reason) for uid, obstacle in obstacles.items()
+        Message(t" {head(uid, 'Head ')}: {(obstacle or timed_out).reason}.") for uid, obstacle in obstacles.items()
     ]
     count = f"{total - len(obstacles)} of {format_count(total, 'head')}"
-    again = Message(" To wait again: {}", ctl(stored.kind.plural, "set", stored.argument, "--wait"))
-    reason = Message("{} is recorded, but its files are only on {}.", stored.label, count)
+    wait = ctl(stored.kind.plural, "set", stored.argument, "--wait")
+    again = Message(t" To wait again: {wait}")
+    reason = Message(t"{stored.label} is recorded, but its files are only on {count}.")
     return CliError(Message.of(reason, *reasons, again), code="not-ready")
 
 
@@ -132,7 +131,7 @@ class _HeadWatch:
         if damaged := [file.filename for file in files if uid in file.damaged]:
             repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
             return FetchObstacle(
-                Message("its copy of {} differs. To replace it, run `{}`", damaged[0], repair), is_final=True
+                Message(t"its copy of {damaged[0]} differs. To replace it, run `{repair}`"), is_final=True
             )
         if missing := tuple(file.filename for file in files if uid in file.missing):
             return self._sync(uid, missing)
@@ -157,5 +156,5 @@ class _HeadWatch:
             self._jobs[uid] = job.id
             return None
         if failed := next((file for file in job.files if file.cause), None):
-            return FetchObstacle(Message("it cannot fetch {}: {}", failed.filename, failed.explanation))
+            return FetchObstacle(Message(t"it cannot fetch {failed.filename}: {failed.explanation}"))
         return FetchObstacle(Message.from_steps(job.reason_steps, job.reason or "it still reports a missing file"))

@@ -1,7 +1,5 @@
 """The timing of --wait."""
 
-from __future__ import annotations
-
 import time
 from math import inf
 

@@ -1,7 +1,5 @@
 """--wait: first for the files of an object, then for the boot sets that need them."""
 
-from __future__ import annotations
-
 import time
 
 from agent.ctl.client.connection import AgentEndpoint
@@ -26,6 +24,6 @@ def wait_for_heads(agent: AgentEndpoint, stored: ReceivedObject, done: AnyResult
             if stored.kind is BOOTCONFIG and not stored.has_kernel:
                 return Rollout(head_count, lacks_kernel=True)
             return Rollout(head_count, wait_for_sets(agent, stored, began))
-    except (CliError, KeyboardInterrupt):
+    except CliError, KeyboardInterrupt:
         eprint_result(done)
         raise

@@ -1,7 +1,5 @@
 """Compares a file that the operator names with the file that an object has in a field."""
 
-from __future__ import annotations
-
 from agent.base.checksums import parse_checksum
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.objects.records import ReceivedObject

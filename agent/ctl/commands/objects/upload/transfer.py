@@ -1,7 +1,5 @@
 """Sends the files of an object to the agent, and reads them back."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import secrets
@@ -10,7 +8,7 @@ import socket
 from collections.abc import Generator, Iterable, Mapping
 from contextlib import closing, suppress
 
-from agent.base.api.endpoint import Data, Endpoint, Meta
+from agent.base.api.endpoint import Endpoint
 from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import BLOCK_BYTES, Checksum, Hasher
 from agent.ctl.client.api import ApiResponse
@@ -23,7 +21,7 @@ from agent.ctl.display.progress import show_transfer
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-def upload_object(
+def upload_object[Data, Meta](
     agent: AgentEndpoint,
     endpoint: Endpoint[Data, bytes, Meta],
     fields: Mapping[str, object],
@@ -40,7 +38,7 @@ def upload_object(
         private = f"{PRIVATE_HEADER}: 1\r\n" if is_private else ""
         return f'\r\n--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n{length}{private}\r\n'.encode()
 
-    def iter_pieces() -> Generator[bytes, None, None]:
+    def iter_pieces() -> Generator[bytes]:
         text = json.dumps(fields).encode()
         yield begin_part("fields", len(text)) + text
         for name, file in files.items():
@@ -54,11 +52,11 @@ def upload_object(
     return _send_body(agent, endpoint, headers, iter_pieces(), doing)
 
 
-def _send_body(
+def _send_body[Data, Meta](
     agent: AgentEndpoint,
     endpoint: Endpoint[Data, bytes, Meta],
     headers: Mapping[str, str],
-    pieces: Generator[bytes, None, None],
+    pieces: Generator[bytes],
     doing: str,
 ) -> ApiResponse[Data, Meta]:
     """Send a body. No piece is read if the agent refuses the request at once. Raises CliError."""
@@ -77,7 +75,7 @@ def _send_body(
             text = response.read()
         except TimeoutError as err:
             raise connection_error(err, agent, doing) from None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             reason = f"cannot {doing}: the agent has closed the connection"
             raise CliError(reason, ExitStatus.UNREACHABLE, hint=DOCTOR_HINT) from None
     return ApiResponse(endpoint, parse_envelope(response.status, text, agent, doing), response)
@@ -95,7 +93,7 @@ def _send_if_invited(sock: socket.socket, pieces: Iterable[bytes]) -> None:
             sock.sendall(piece)
 
 
-def _in_chunks(pieces: Generator[bytes, None, None]) -> Generator[bytes, None, None]:
+def _in_chunks(pieces: Generator[bytes]) -> Generator[bytes]:
     with closing(pieces):
         yield from (b"%x\r\n%b\r\n" % (len(piece), piece) for piece in pieces)
     yield b"0\r\n\r\n"

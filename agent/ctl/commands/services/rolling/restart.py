@@ -1,7 +1,5 @@
 """Restarts services on one head after the other, each when they are ready on the heads before it."""
 
-from __future__ import annotations
-
 from agent.base.text.advice import Message
 from agent.ctl.client.service_decoding import to_results
 from agent.ctl.client.voter_wait import wait_for_other_voters
@@ -79,7 +77,7 @@ class _Restarter:
         results = self._request_restart(head)
         for service in results:
             step = service.actions[0]
-            note = Message("{}: {}", service.name, step.explanation or step.result)
+            note = Message(t"{service.name}: {step.explanation or step.result}")
             if _has_failed(service, before.get(service.name)):
                 head.fail(note, service.name, step.journal, lacks_cause=step.journal_lacks_cause)
                 return
@@ -117,7 +115,7 @@ class _Restarter:
 
     def _wait_until_ready(self, head: HeadRestart, settle: float) -> None:
         if problem := self._watches[head.plan.uid].wait(timeout=self._timeout, settle=settle):
-            detail = Message("{} is not ready: {}", problem.name, problem.reason)
+            detail = Message(t"{problem.name} is not ready: {problem.reason}")
             head.fail(detail, problem.name, problem.journal, lacks_cause=problem.journal_lacks_cause)
         else:
             head.state = RestartState.READY

@@ -1,7 +1,5 @@
 """The plan and the outcome of a rolling restart, for each head."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

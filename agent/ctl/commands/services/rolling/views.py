@@ -1,7 +1,5 @@
 """The output of a rolling restart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Message
@@ -48,7 +46,7 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
     for head in outcome.heads:
         yield from logged_errors(head.errors, "restart", f" on {head.plan.label}")
         for note in describe_survivors(head.results):
-            yield Diagnostic(Message("{}: {}", head.plan.label, direct_to_head(note, head.plan.agent.head)))
+            yield Diagnostic(Message(t"{head.plan.label}: {direct_to_head(note, head.plan.agent.head)}"))
     failed = outcome.first_failed
     if failed is None:
         yield from describe_unrestarted(outcome.unrestarted)
@@ -59,7 +57,7 @@ def rolling_outcome(outcome: RollingRestart) -> Iterator[Block]:
     yield line
     yield from map(Verbatim, failed.journal)
     if failed.failed_service and failed.journal_lacks_cause:
-        yield Message("For {} on {}, {}.", failed.failed_service, failed.plan.label, NO_CAUSE)
+        yield Message(t"For {failed.failed_service} on {failed.plan.label}, {NO_CAUSE}.")
     elif failed.failed_service and not Message.of(failed.detail).commands:
         yield direct_to_head(advise_logs([failed.failed_service]), failed.plan.agent.head)
 
