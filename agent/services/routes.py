@@ -126,6 +126,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
             journal=excerpt.lines,
             journal_lacks_cause=excerpt.lacks_cause,
             errors=errors,
+            wanted=details.is_wanted,
             decision_steps=steps_of(decision.reason if decision else None),
             paused_steps=steps_of(paused),
             cause=describe_cause(unit, details.exit_description) if has_failed_result(unit) else None,

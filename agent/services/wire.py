@@ -209,6 +209,8 @@ class ServiceDetails(Struct, frozen=True):
     """The program has failed by itself, and none of its lines looks like the reason."""
     errors: tuple[str, ...] | None = None
     """The errors that it has logged since ?errors_since. Null without that, or if the journal was not read."""
+    wanted: bool = False
+    """An active unit, such as a target, wants or requires it."""
 
 
 class CheckAttempt(Struct, frozen=True):

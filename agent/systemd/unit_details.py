@@ -37,7 +37,8 @@ _START_DEPENDENCIES = ("Requires", "BindsTo", "Wants")
 _STOP_DEPENDENTS = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf")
 _CONFLICTS = ("Conflicts", "ConflictedBy")
 _PROPAGATIONS = ("PropagatesStopTo", "PropagatesReloadTo")
-_RELATIONS = {*REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, *_PROPAGATIONS, "TriggeredBy"}
+_STARTERS = ("TriggeredBy", "WantedBy")
+_RELATIONS = {*REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, *_PROPAGATIONS, *_STARTERS}
 _START_COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
 _STOP_COMMANDS = ("ExecStop", "ExecStopPost")
 _CLEAN_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
@@ -73,7 +74,6 @@ _PROPERTIES = (
     "Result",
     "Type",
     "StopWhenUnneeded",
-    "WantedBy",
 )
 
 
@@ -102,6 +102,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         also_reloads=active("PropagatesReloadTo"),
         parts=related_units(found, "ConsistsOf"),
         wanted_by=related_units(found, "WantedBy", "RequiredBy"),
+        is_wanted=bool(active("WantedBy", "RequiredBy")),
         missing_requirements=tuple(name for name in requires if states.get(name) in _NOT_UP_YET),
         requires=requires,
         bound_by=related_units(found, "BoundBy"),

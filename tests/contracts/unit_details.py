@@ -52,5 +52,17 @@ class UnitDetailsContract(ManagerFixture):
         ) == ("signal KILL", (), (), False)
         assert 0 < details.active_enter_time < details.active_exit_time <= details.inactive_enter_time
 
+    async def test_a_service_is_wanted_while_a_unit_that_wants_it_is_active(
+        self, running: RunningManager, world: World
+    ) -> None:
+        member, group = "clusterware-t-member.service", "clusterware-t-group.service"
+        await world.install(member, Spec(install=False))
+        await world.install(group, Spec(wants=member))
+        await world.reload()
+        await running.manager.run_job(JobType.START, group, TIMEOUT)
+        assert (await running.manager.read_details(member)).is_wanted
+        await running.manager.run_job(JobType.STOP, group, TIMEOUT)
+        assert not (await running.manager.read_details(member)).is_wanted
+
     async def test_the_system_runs(self, running: RunningManager) -> None:
         assert await running.manager.system_state() in ("running", "degraded", "starting")

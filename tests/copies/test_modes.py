@@ -143,6 +143,21 @@ def test_a_user_who_is_admitted_later_reads_only_the_uploads_and_nothing_is_veri
 
 
 @pytest.mark.programs("setfacl")
+def test_closing_a_store_opens_no_upload_that_came_before(heads: list[StoreHead], tmp_path: Path) -> None:
+    one, two, _ = heads
+    two.root.chmod(0o770)
+    filename = add(one, write(tmp_path / "image", 0o600))
+    two.work()
+
+    for head in (one, two):
+        close_store(head, "u:77:x")
+        head.run(head.copies.readers.update())
+
+    assert list_readers(one.root / filename) == set()
+    assert list_readers(two.root / filename) == {"user:77"}
+
+
+@pytest.mark.programs("setfacl")
 def test_the_copy_of_a_private_registered_file_gets_no_readers(heads: list[StoreHead]) -> None:
     one, two, _ = heads
     close_store(two, "u:77:x")

@@ -194,7 +194,7 @@ class IncomingFile:
             os.fchmod(self._fd, PRIVATE_MODE if self.is_private else _MODE)
             if is_upload_name(filename):
                 with suppress(OSError):  # Without ACLs, only the store's group reads a private upload.
-                    grant_reading(self._fd, list_admitted(self._store))
+                    grant_reading(self._fd, list_admitted(self._store), is_new=True)
             os.fsync(self._fd)
         with ExitStack() as stack:
             directory, temporary = self._store.open_parent(self._temporary)

@@ -1,7 +1,8 @@
 """Lets those whom a closed store admits read its private uploads. All functions block.
 
 An upload gets an ACL instead of the mode 0644, so it stays private when it is copied, or when the store is opened.
-The copy of a registered file gets none: the site has chosen who may read that file.
+The copy of a registered file gets none: the site has chosen who may read that file. Nor does an upload get one later:
+one that came into an open store, or from which the site has taken its ACL, stays closed.
 """
 
 import os
@@ -35,19 +36,21 @@ def list_admitted(store: StoreRoot) -> frozenset[Subject]:
     return frozenset(admitted)
 
 
-def grant_reading(fd: int, admitted: Set[Subject]) -> None:
+def grant_reading(fd: int, admitted: Set[Subject], *, is_new: bool) -> None:
     """Add ACL entries to a private file of the agent. Another mode, or an existing entry, is the site's choice.
 
+    In a closed store, a file that `is_new` always gets an ACL, so that those who are admitted later can be added.
     Raises OSError, also if the file system has no ACLs.
     """
     status = os.fstat(fd)
     if status.st_mode != stat.S_IFREG | PRIVATE_MODE or status.st_uid != os.geteuid():
         return
     path = Path(f"/proc/self/fd/{fd}")  # The calls for attributes refuse a descriptor with O_PATH.
-    acl = read_acl(path) or convert_mode(status.st_mode)
+    acl = read_acl(path)
     owners = {Subject(Tag.USER, status.st_uid), Subject(Tag.GROUP, status.st_gid)}
-    if missing := admitted - owners - acl.keys():
-        write_acl(path, acl | dict.fromkeys(missing, READ))
+    missing = admitted - owners - acl.keys()
+    if (is_new and admitted) or (acl and missing):
+        write_acl(path, (acl or convert_mode(status.st_mode)) | dict.fromkeys(missing, READ))
 
 
 def grant_all_uploads(store: StoreRoot, admitted: Set[Subject]) -> list[tuple[os.stat_result, os.stat_result]]:
@@ -60,7 +63,7 @@ def grant_all_uploads(store: StoreRoot, admitted: Set[Subject]) -> list[tuple[os
             fd = os.open(name, _PATH_FLAGS, dir_fd=store.fd)
             try:
                 before = os.fstat(fd)
-                grant_reading(fd, admitted)
+                grant_reading(fd, admitted, is_new=False)
                 if (after := os.fstat(fd)).st_ctime_ns != before.st_ctime_ns:
                     changes.append((before, after))
             finally:

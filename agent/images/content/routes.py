@@ -62,10 +62,10 @@ class _FieldHandlers:
         self.uploads.check_holds_files()
         record = await self._get_record(request)
         reference = self._get_reference(record)
-        if self.kind is Kind.IMAGE and request.http.method == "GET":
-            self.note_download(record)
         with request.transfers.admit(local=request.caller.local):
             async with self.copies.open(reference) as file:
+                if self.kind is Kind.IMAGE and request.http.method == "GET":
+                    self.note_download(record)
                 return await send_file(request, file, await self._look_up_date(request, file))
 
     async def stat(self, request: RequestContext) -> Result:

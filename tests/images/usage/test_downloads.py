@@ -49,6 +49,12 @@ async def test_only_a_download_restarts_the_age(site, method, path, headers, sta
     assert await list_due(site) == ["gpu"]
 
 
+async def test_a_request_for_a_missing_file_is_no_use(site):
+    (site.store / "gpu.img").unlink()
+    assert await send(site) == 404
+    assert await list_due(site) == ["gpu"]
+
+
 async def test_a_download_is_marked_at_once_for_the_other_heads_and_a_later_run(site, tmp_path):
     async with image_site(tmp_path, site.records, 2) as other:
         await other.wait(40 * DAY)

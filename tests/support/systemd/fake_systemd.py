@@ -341,8 +341,10 @@ class FakeSystemd:
 
     def _get_all(self, path: str) -> dict[str, Variant]:
         unit = self._unit_at(path)
-        upholders = [other.name for other in self._find_dependents(unit, "Upholds")]
-        return unit.properties() | {"UpheldBy": Variant("as", upholders)}
+        return unit.properties() | {
+            name: Variant("as", [other.name for other in self._find_dependents(unit, setting)])
+            for name, setting in (("UpheldBy", "Upholds"), ("WantedBy", "Wants"))
+        }
 
     def _find_dependents(self, unit: FakeUnit, setting: str) -> list[FakeUnit]:
         return [other for other in self._units.values() if unit.name in other.spec.dependencies[setting].split()]

@@ -54,6 +54,14 @@ def standby_plan(heads: Mapping[str, HeadServices]) -> Iterator[Message]:
     for label, services in heads.items():
         for name in services.standbys:
             yield Message(t"{label}: {name} is {describe_standby(services.before[name])}, so it is skipped.")
+    yield from warn_of_static(heads)
+
+
+def warn_of_static(heads: Mapping[str, HeadServices]) -> Iterator[Message]:
+    """Say where a restart on all heads will start a service that cannot be disabled. `heads` is by label."""
+    for label, services in heads.items():
+        for name in services.stopped_static:
+            yield Message(t"{label}: {name} is stopped and static. The restart will start it.")
 
 
 def describe_survivors(results: Sequence[ServiceResult]) -> Iterator[Message]:

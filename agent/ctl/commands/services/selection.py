@@ -14,8 +14,8 @@ from agent.ctl.display.errors import CliError
 from agent.services.actions.patterns import OWN_UNITS, is_stopped
 from agent.services.wire import Service, ServiceDetails
 
-_DISABLED_STATES = ("disabled", "linked", "linked-runtime", "masked", "masked-runtime")
-"""The states of a unit file for which `systemctl is-enabled` fails. A static unit, for example, cannot be disabled."""
+_DISABLED_STATES = ("disabled", "indirect", "linked", "linked-runtime", "masked", "masked-runtime")
+"""The states of a unit file after `disable` or `mask`. A static unit cannot be disabled."""
 
 
 class HeadServices(Struct, frozen=True):
@@ -55,6 +55,12 @@ class HeadServices(Struct, frozen=True):
         return [name for name in wanted if name not in self.standbys]
 
     @property
+    def stopped_static(self) -> list[str]:
+        """The services that the restart will start, although no boot may start them on this head."""
+        static = (self.before[name] for name in self.selected if self.before[name].enabled == "static")
+        return [service.name for service in static if service.state == "stopped" and service.unit not in OWN_UNITS]
+
+    @property
     def names_to_restart(self) -> list[str]:
         """The names and patterns for a request that restarts no standby."""
         words = []
@@ -79,7 +85,10 @@ def _is_standby(details: ServiceDetails) -> bool:
     if service.enabled not in _DISABLED_STATES or service.unit in OWN_UNITS:
         return False
     has_failed_trigger = service.state == "failed" and service.active_state == "inactive"
-    if details.triggers or has_failed_trigger:
+    has_crashed_in_use = (
+        service.active_state == "failed" and details.wanted and not service.enabled.startswith("masked")
+    )
+    if details.triggers or has_failed_trigger or has_crashed_in_use:
         return False
     return service.active_state in ("inactive", "failed", "deactivating") and not service.starting
 

@@ -504,6 +504,13 @@ def test_a_standby_is_skipped_and_named_in_the_plan_and_the_result(
 
 
 @pytest.mark.parametrize("where", ON_ALL_HEADS)
+def test_the_plan_warns_that_a_static_service_will_be_started(cluster: Cluster, where: list[str]) -> None:
+    cluster.before[TWO] = ok(details(**STOPPED_UNIT, file_state="static"))
+    (line,) = [line for line in restart_with(cluster, "dns", *where).stderr.splitlines() if "will start it" in line]
+    assert "rack-b" in line
+
+
+@pytest.mark.parametrize("where", ON_ALL_HEADS)
 def test_the_json_has_a_skipped_standby(cluster: Cluster, where: list[str]) -> None:
     cluster.before = {TWO: STANDBY}
     entry = json.loads(restart_with(cluster, "dns", "--yes", "--json", *where).stdout)[TWO]
@@ -527,6 +534,9 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
         (details(**STOPPED_UNIT, file_state="masked", load_state="masked"), True),
         (details(**STOPPED_UNIT, file_state="generated", is_init_script=True), True),
         (details(active_state="deactivating", file_state="disabled"), True),
+        (details(**STOPPED_UNIT, file_state="indirect"), True),
+        (details(**STOPPED_UNIT, file_state="disabled") | {"wanted": True}, True),
+        (details(**FAILED_UNIT, file_state="disabled") | {"wanted": True}, False),
         (details(file_state="disabled"), False),
         (details(**STOPPED_UNIT), False),
         (details(**STOPPED_UNIT, file_state="static"), False),
@@ -536,7 +546,7 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
         (service_details(details(**STOPPED_UNIT, file_state="disabled")["service"] | {"state": "failed"}), False),
     ],
     ids=[
-        *("failed", "linked", "masked", "init script", "stopping"),
+        *("failed", "linked", "masked", "init script", "stopping", "indirect", "stopped in a target", "crashed"),
         *("running", "enabled", "static", "starting", "own etcd", "socket", "failed socket"),
     ],
 )

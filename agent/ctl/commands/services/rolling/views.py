@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Message
 from agent.base.text.remote_advice import direct_to_head
-from agent.ctl.commands.services.action_views import advise_logs, describe_survivors, logged_errors
+from agent.ctl.commands.services.action_views import advise_logs, describe_survivors, logged_errors, warn_of_static
 from agent.ctl.commands.services.rolling.results import HeadRestart, RestartState, RollingPlan, RollingRestart
 from agent.ctl.commands.services.selection import HeadServices
 from agent.ctl.commands.services.standbys import describe_standby, describe_unrestarted
@@ -22,6 +22,7 @@ def rolling_plan(plan: RollingPlan) -> Iterator[Block]:
             rows.append((head.label, "restart" if head.services.selected else "skip", _describe_states(head.services)))
     yield Table(("head", "plan", Prose("now")), rows)
     yield "One head at a time, in this order. The restart stops at the first failure."
+    yield from warn_of_static({head.label: head.services for head in plan.heads})
 
 
 def _describe_states(services: HeadServices) -> str:
