@@ -122,8 +122,10 @@ def start_head(directory, number):
     with (home / "control").open("w+b") as file:
         file.truncate(ctypes.sizeof(_Control))
         shared = mmap.mmap(file.fileno(), 0)
+    # The packages use the system's SQLite. That of the builder's Python may sync with another function.
+    sqlite = subprocess.check_output(["gcc", "-print-file-name=libsqlite3.so.0"], text=True).strip()
     environment = {
-        "LD_PRELOAD": str(library),
+        "LD_PRELOAD": f"{library} {sqlite}",
         "WRITE_FAULTS_HEAD": str(home),
         # On one machine a connection comes from the address that it goes to, and etcd looks for that in certificates.
         "ADDRESSES": " ".join(dict.fromkeys((address, *ADDRESSES))),

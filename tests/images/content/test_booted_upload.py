@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from tests.support.heads.head import wait_for
+
 pytestmark = pytest.mark.release
 STORE = "/srv/store"
 
@@ -17,7 +19,7 @@ def test_a_file_that_the_agent_cannot_see_is_uploaded_for_each_admitted_user_to_
     checksum = ("runuser", "-u", "nobody", "--", "sha256sum", f"{STORE}/{content['filename']}")
     assert "Permission denied" in head.run(*checksum, check=False).stderr
     head.run("setfacl", "-m", "u:nobody:x", STORE)
-    read = head.run(*checksum).stdout
+    read = wait_for(lambda: head.run(*checksum, check=False).stdout, "the store's ACL to reach the upload", 60)
     assert content["chksum"] == f"sha256:{read.split()[0]}"
 
     head.run("truncate", "-s", "60M", "/root/large")
