@@ -4,13 +4,13 @@ import pytest
 
 from tests.support.booted import packages
 from tests.support.booted.installing import dpkg, platform, put
+from tests.support.booted.own_files import OWN_STORE
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release
 
 OK, FAILED, USAGE, DEGRADED = range(4)
 NEW = "/opt/new/usr/bin/cw-headctl"
-CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
 UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 COMMANDS = """\
 database save /root/saved.json --force
@@ -90,7 +90,7 @@ REFUSED = [
 
 def install_both(head, current):
     """Install the last release, and unpack this version beside it."""
-    platform(head, CONFIG)
+    platform(head, OWN_STORE)
     dpkg(head, packages.previous(), "--force-confold")
     head.run("dpkg", "--extract", put(head, current), "/opt/new")
     head.run("sed", "-i", "1s|#!|#!/opt/new|", "/opt/new/usr/libexec/clusterware-head-agent/cw-headctl")

@@ -24,6 +24,7 @@ CONFIG = f"""\
 [files]
 root = {STORE}
 min_age = 1s
+records_complete = yes
 [heads]
 evict_after = 2s
 """
