@@ -13,6 +13,8 @@ from typing import NamedTuple
 _GET_MIN_PROTO_VERSION = 130
 """SSL_CTRL_GET_MIN_PROTO_VERSION of <openssl/ssl.h>."""
 _TLS_1_3_PREFIX = "TLS_"
+_UNUSABLE_CIPHER = "PSK-AES256-GCM-SHA384"
+"""Stands for an empty list, which `ssl` refuses. It needs a pre-shared key, and the agent has none."""
 
 
 class _Policy(NamedTuple):
@@ -27,7 +29,7 @@ class PolicyContext(ssl.SSLContext):
     def __init__(self, protocol: int) -> None:
         if policy := _read_policy():
             suites = [name for name in policy.ciphers if name.startswith(_TLS_1_3_PREFIX)]
-            older = [name for name in policy.ciphers if name not in suites]
+            older = [name for name in policy.ciphers if name not in suites] or [_UNUSABLE_CIPHER]
             self.set_ciphers(":".join([*older, f"@SECLEVEL={policy.security_level}"]))
             self.set_ciphersuites(":".join(suites))
             self.minimum_version = ssl.TLSVersion(max(policy.oldest_protocol, ssl.TLSVersion.TLSv1_2))

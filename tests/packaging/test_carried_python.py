@@ -66,6 +66,12 @@ def test_tls_follows_the_policy_of_the_site(head, options, is_accepted):
     assert (done.returncode == 0) is is_accepted, done.stderr
 
 
+def test_the_providers_of_the_policy_are_loaded(head):
+    digest = head.run(PYTHON, "-I", "-c", "import hashlib, ssl; print(hashlib.new('md4').hexdigest())").stdout
+
+    assert digest.strip() == "31d6cfe0d16ae931b73c59d7e0c089c0"  # RFC 1320. Only the legacy provider has MD4.
+
+
 def test_nothing_is_read_below_the_prefix_of_the_builder(head):
     show_paths = "import ssl, zoneinfo; print(ssl.get_default_verify_paths(), zoneinfo.TZPATH)"
     printed = head.run(PYTHON, "-I", "-c", show_paths).stdout

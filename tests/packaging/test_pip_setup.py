@@ -16,7 +16,7 @@ from tests.support.heads.layers import BUILDERS_PYTHON
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
-VENV = "/opt/clusterware-head-agent"
+VENV = "/opt/clusterware-head-agent-3.15"
 BASE = "/opt/python3.15"
 PYTHON = f"{BASE}/bin/python3.15"
 SERVICE = "clusterware-x.service"
@@ -169,7 +169,6 @@ def test_each_refusal_has_the_command_that_ends_it(head):
     refusal(head, "/root/ssl.so is below /root")
     head.run("mv", "/root/ssl.so", inside)
 
-    head.run(f"{VENV}/bin/pip", "install", "PyGObject", "systemd-python", timeout=300)
     setup(head)
     assert_supervises(head)
 

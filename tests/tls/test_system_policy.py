@@ -51,6 +51,13 @@ def test_a_policy_for_old_clients_holds_except_for_protocols_before_tls_1_2(tmp_
     assert oldest == "TLSv1_2"
 
 
+@pytest.mark.release
+def test_a_policy_may_allow_no_cipher_of_tls_1_2(tmp_path):
+    policy = "CipherString = @SECLEVEL=2:!ALL\nCiphersuites = TLS_AES_256_GCM_SHA384\n"
+    ciphers, _, _ = describe_context(tmp_path, policy)
+    assert [name for name in ciphers if not name.startswith("PSK-")] == ["TLS_AES_256_GCM_SHA384"]
+
+
 def test_the_agent_makes_no_other_context():
     makes_one = re.compile(r"SSLContext\(|\(ssl\.SSLContext\):|create_default_context\(")
     found = [path.name for path in (ROOT / "agent").rglob("*.py") if makes_one.search(path.read_text())]

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import reduce
 from importlib import metadata
+from importlib.util import find_spec
 from pathlib import Path
 
 from agent import __version__
@@ -23,7 +24,8 @@ from agent.ctl.host import pip_files
 from agent.ctl.host.pip_setup import find_python
 from agent.ctl.host.storage_directories import is_root_controlled
 
-_SUGGESTED_ENVIRONMENT = f"/opt/{AGENT_UNIT}"
+_SUGGESTED_ENVIRONMENT = f"/opt/{AGENT_UNIT}-{sysconfig.get_python_version()}"
+"""It has the version, because `venv` would damage an environment of another Python."""
 _INSTALL_PYTHON = "Install a Python 3.15 that runs for all users, such as in /opt, and make the environment with that"
 _SHARED_PREFIXES = (Path("/usr"), Path("/usr/local"), Path("/opt"))
 _PRINT_PATHS = """
@@ -186,26 +188,27 @@ def _with_reinstall_command(problem: Text) -> Message:
     place = _SUGGESTED_ENVIRONMENT
     commands = [
         [str(python), "-m", "venv", "--system-site-packages", place],
-        [f"{place}/bin/pip", "install", _source()],
+        [f"{place}/bin/pip", "install", _requirement()],
         [f"{place}/bin/cw-headctl", "setup"],
     ]
     run = reduce(Command.then, (command(*words, root=True) for words in commands))
     return Message(t"{problem}. Install it for the whole machine, as root: {run}")
 
 
-def _source() -> str:
+def _requirement() -> str:
     """Return what was given to `pip install` (packaging.python.org, "Recording the Direct URL Origin")."""
+    name = f"{AGENT_UNIT}[systemd]" if find_spec("gi") else AGENT_UNIT
     try:
         origin = metadata.distribution(AGENT_UNIT).read_text("direct_url.json")
     except metadata.PackageNotFoundError:
-        return str(PACKAGE.parent)  # A checkout.
+        return f"{name} @ {PACKAGE.parent.as_uri()}"  # A checkout.
     with suppress(KeyError, TypeError, ValueError):
         found = json.loads(origin or "")
         vcs = found.get("vcs_info")
         if vcs:
-            return f"{vcs['vcs']}+{found['url']}@{vcs['commit_id']}"
-        return str(found["url"])
-    return f"{AGENT_UNIT}=={__version__}"
+            return f"{name} @ {vcs['vcs']}+{found['url']}@{vcs['commit_id']}"
+        return f"{name} @ {found['url']}"
+    return f"{name}=={__version__}"
 
 
 def _first(problems: Iterable[Text | None]) -> Text | None:
