@@ -7,6 +7,7 @@ security level and the oldest protocol by its own, and `ssl` cannot undo that. S
 import ctypes
 import os
 import ssl
+from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
 
@@ -35,12 +36,21 @@ class PolicyContext(ssl.SSLContext):
             self.minimum_version = ssl.TLSVersion(max(policy.oldest_protocol, ssl.TLSVersion.TLSv1_2))
 
 
+def _load_openssl() -> ctypes.CDLL:
+    """Return an OpenSSL that has read the site's configuration. Raises OSError."""
+    # The one that the deb carries has. It must be the only one, because two cannot share the module for FIPS.
+    if os.path.normpath(ssl.get_default_verify_paths().openssl_capath) == "/etc/ssl/certs":
+        with suppress(OSError):
+            return ctypes.CDLL("libssl-head-agent.so.3", os.RTLD_NOLOAD)
+    # With DEEPBIND, it does not call an OpenSSL that is a part of the interpreter.
+    return ctypes.CDLL("libssl.so.3", os.RTLD_DEEPBIND)
+
+
 @cache
 def _read_policy() -> _Policy | None:
     """Return what a new context of the system's OpenSSL has. None on a system without OpenSSL 3."""
     try:
-        # With DEEPBIND, it does not call an OpenSSL that is a part of the interpreter.
-        library = ctypes.CDLL("libssl.so.3", os.RTLD_DEEPBIND)
+        library = _load_openssl()
     except OSError:
         return None
     for name in ("TLS_method", "SSL_CTX_new", "SSL_CTX_get_ciphers", "OPENSSL_sk_value"):

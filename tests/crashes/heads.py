@@ -16,6 +16,7 @@ import aiohttp
 from tests.support.agents.agent_client import AgentClient
 from tests.support.agents.daemon import configure, started
 from tests.support.etcd.program import ETCD
+from tests.support.machine.system_sqlite import preload_with_system_sqlite
 from tests.support.web.http import client
 
 ADDRESSES = ("10.0.0.1", "10.0.0.2")
@@ -122,10 +123,8 @@ def start_head(directory, number):
     with (home / "control").open("w+b") as file:
         file.truncate(ctypes.sizeof(_Control))
         shared = mmap.mmap(file.fileno(), 0)
-    # The packages use the system's SQLite. That of the builder's Python may sync with another function.
-    sqlite = subprocess.check_output(["gcc", "-print-file-name=libsqlite3.so.0"], text=True).strip()
     environment = {
-        "LD_PRELOAD": f"{library} {sqlite}",
+        "LD_PRELOAD": preload_with_system_sqlite(library),
         "WRITE_FAULTS_HEAD": str(home),
         # On one machine a connection comes from the address that it goes to, and etcd looks for that in certificates.
         "ADDRESSES": " ".join(dict.fromkeys((address, *ADDRESSES))),

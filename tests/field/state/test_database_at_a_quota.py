@@ -5,6 +5,7 @@ import subprocess
 import pytest
 
 from tests.support.agents.daemon import configure, started
+from tests.support.machine.system_sqlite import preload_with_system_sqlite
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.programs("gcc")
@@ -34,7 +35,7 @@ async def test_all_files_can_go_except_those_that_a_failed_write_needs(tmp_path,
     files = {"old.iso": "\0", "node.ks": "liveimg --url=http://head/root.img\n", "root.img": "\0", "trashed.img": "\0"}
     for name, text in files.items():
         (tmp_path / "store" / name).write_text(text)
-    with started(config, LD_PRELOAD=str(library), FULL=str(full)) as agent:
+    with started(config, LD_PRELOAD=preload_with_system_sqlite(library), FULL=str(full)) as agent:
         assert agent.heard() == {"READY": "1"}
         await eventually(agent.unused, lambda unused: unused == set(files))
         assert (await agent.ctl("files", "rm", "trashed.img", "--yes", "--force")).returncode == 0
