@@ -4,7 +4,7 @@ import os
 
 from agent.boot.plan import BootCause, BootProblem
 from agent.files.file_kinds import DECLARED_SIZE_BYTES
-from agent.images.validation.file_roles import FileHeader
+from agent.images.validation.file_roles import HTML_KIND, FileHeader
 
 MAX_ISO_PADDING = 2**21
 """Bytes that an ISO may lack. Tools pad its end, and some publishers cut that off."""
@@ -34,6 +34,8 @@ def _describe_defect(part: str, header: FileHeader, size: int) -> str | None:
     may_lack = MAX_ISO_PADDING if header.kind == "ISO 9660" else 0
     if size + may_lack < header.size:
         return f"is truncated to {size} of {header.size} bytes"
+    if header.kind == HTML_KIND:
+        return "is an HTML page"
     if part == "kernel" and header.kind == "cpio":
         return "is a cpio archive"
     if part == "initramfs" and header.kind == "kernel":

@@ -40,6 +40,7 @@ MIN_AGE = Config().files.min_age
 ON_ITS_WAY, DAMAGED = BootProblem(BootCause.AWAITED, "is on its way"), BootProblem(BootCause.FILE, "is damaged")
 
 UNREAD = BootProblem(BootCause.AWAITED, "is not verified yet")
+PAGE = b"<html>\r\n<head><title>404 Not Found</title></head>"
 
 
 class Records(MemoryStore):
@@ -507,8 +508,14 @@ async def roll_out(site, part, content, **fields):
         ("initramfs", make_squashfs(lacking=1)),
         ("initramfs", KERNEL),
         ("kernel", b"070701"),
+        ("image", PAGE),
+        ("kernel", PAGE),
+        ("initramfs", PAGE),
     ],
-    ids=["squashfs", "iso", "squashfs as initramfs", "kernel as initramfs", "cpio as kernel"],
+    ids=[
+        *("squashfs", "iso", "squashfs as initramfs", "kernel as initramfs", "cpio as kernel"),
+        *("page as image", "page as kernel", "page as initramfs"),
+    ],
 )
 async def test_a_new_file_that_cannot_boot_keeps_the_former_set_and_stays_private(site, part, content):
     await roll_out(site, part, content)
@@ -525,8 +532,14 @@ async def test_a_new_file_that_cannot_boot_keeps_the_former_set_and_stays_privat
         ("image", KERNEL),
         ("image", b"070701"),
         ("kernel", b"\x1f\x8b\x08"),
+        ("image", b'<?xml version="1.0"?><image/>'),
+        ("image", b'{"message": "a descriptor"}'),
+        ("image", b"<html>".ljust(257, b"\0") + b"ustar"),
     ],
-    ids=["squashfs", "iso without padding", "kernel as image", "cpio as image", "gzip as kernel"],
+    ids=[
+        *("squashfs", "iso without padding", "kernel as image", "cpio as image", "gzip as kernel"),
+        *("xml", "json", "tar that begins like a page"),
+    ],
 )
 async def test_a_doubt_holds_back_no_set(site, part, content):
     await roll_out(site, part, content)
@@ -534,8 +547,9 @@ async def test_a_doubt_holds_back_no_set(site, part, content):
     assert (site.link / part).read_bytes() == content
 
 
-async def test_a_file_that_nodes_already_get_holds_back_no_other_change(site):
-    (site.store / "kernel.1").write_bytes(b"070701")
+@pytest.mark.parametrize("content", [b"070701", PAGE], ids=["cpio", "page"])
+async def test_a_file_that_nodes_already_get_holds_back_no_other_change(site, content):
+    (site.store / "kernel.1").write_bytes(content)
     await site.put(1, cmdline="quiet")
     assert await site.problems() == []
     assert "quiet" in (site.link / "boot.ipxe").read_text()

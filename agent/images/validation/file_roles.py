@@ -13,19 +13,21 @@ from agent.files.disk.stored_file import open_stored_file, read_file_start
 from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, declared_size, detect_kind
 from agent.files.objects.links import NOUNS, label
 from agent.images.validation.file_fields import FILE_FIELDS
+from agent.images.validation.html_pages import is_html_page
 from agent.records.record import Kind, Record
 
+HTML_KIND = "HTML page"
 _WEB_PAGE = "web page"
 _WEB_PAGE_START = re.compile(
     rb"""(?:\xef\xbb\xbf)?\s*(?:
-        <(?:!doctype\s|!--|\?xml\s|(?:html|head|body|title|meta|script|h1|error)[\s>])
+        <(?:!doctype\s|!--|\?xml\s|(?:meta|script|error)[\s>])
         | \{[^\0]{0,200}?"(?:errors?|message|detail)"\s*:  # the JSON of an API or a registry
         | HTTP/[\d.]+\ \d{3}  # saved with its headers
         | (?:[45]\d\d:?\ )?(?:(?:page\ |file\ )?not\ found|forbidden|unauthorized|bad\ gateway|service\ unavailable)
     )""",
     re.IGNORECASE | re.VERBOSE,
 )
-"""What a download without `curl --fail` saves in place of the file."""
+"""What else a download without `curl --fail` may save in place of the file. A descriptor can look the same."""
 _FITS: dict[str, Callable[[str], bool]] = {
     "kernel": lambda kind: kind == "kernel",
     "initramfs": lambda kind: kind in ("cpio", *COMPRESSED_KINDS),
@@ -34,7 +36,11 @@ _FITS: dict[str, Callable[[str], bool]] = {
 }
 """For each field, whether a known kind of file fits it."""
 _NOUNS = {**NOUNS, Kind.BOOTCONFIG: "boot configuration"}
-_DESCRIPTIONS = {"kernel": "a kernel", _WEB_PAGE: "a web page, probably the error page of a failed download"}
+_PAGE_KINDS = (HTML_KIND, _WEB_PAGE)
+_DESCRIPTIONS = {
+    "kernel": "a kernel",
+    **dict.fromkeys(_PAGE_KINDS, "a web page, probably the error page of a failed download"),
+}
 
 
 class FileRole(NamedTuple):
@@ -48,7 +54,7 @@ class FileRole(NamedTuple):
         """Return a sentence if a file of this kind does not fit. An unknown kind may be anything."""
         if kind == OTHER_KIND:
             return None
-        if kind != _WEB_PAGE and _FITS[self.field](kind):
+        if kind not in _PAGE_KINDS and _FITS[self.field](kind):
             return None
         noun = _NOUNS[self.record.kind]
         content = _DESCRIPTIONS.get(kind, f"a file of the kind {kind}")
@@ -103,6 +109,8 @@ def read_headers(root: Path, filenames: Iterable[str]) -> dict[str, FileHeader]:
 def detect_kind_of(start: bytes) -> str:
     """Return the kind of a file from its first bytes."""
     kind = detect_kind(lambda offset, length: start[offset : offset + length])
-    if kind == OTHER_KIND and _WEB_PAGE_START.match(start):
-        return _WEB_PAGE
-    return kind
+    if kind != OTHER_KIND:
+        return kind
+    if is_html_page(start):
+        return HTML_KIND
+    return _WEB_PAGE if _WEB_PAGE_START.match(start) else OTHER_KIND
