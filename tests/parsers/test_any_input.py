@@ -2,6 +2,9 @@
 
 import asyncio
 import base64
+import bz2
+import gzip
+import lzma
 import mmap
 import struct
 from collections.abc import Callable
@@ -39,6 +42,7 @@ from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import REPEATED, SECTIONS, keys
 from agent.config.system_files import unit_pattern_regex
+from agent.ctl.commands.objects.upload.stream_check import StreamCheck
 from agent.ctl.host.host_findings import parse_units
 from agent.ctl.host.start_steps import StartStep, list_step_files
 from agent.doctor.support_data import redact_secrets
@@ -47,6 +51,7 @@ from agent.files.references.roots import host_formats
 from agent.files.references.roots.host_paths import StoreLocator
 from agent.heartbeat import message as heartbeat
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.validation.html_pages import is_html_page
 from agent.log.journal_query import range_options
 from agent.log.sanitize import sanitize_lines
 from agent.peers.head_record import HEADS
@@ -211,6 +216,14 @@ BASE_INI = lines(
     *("set set a =", "etcd.peer_url = http://a:b@c", "  more", "= a"),
 )
 
+
+def follow_pipe(content):
+    check = StreamCheck()
+    for block in (content[:5], content[5:]):
+        check.feed(block)
+    return check.unfinished_format
+
+
 # Each row has inputs, and the parsers that get them.
 PARSERS = {
     "forms": (
@@ -280,6 +293,16 @@ PARSERS = {
         Parser(lambda text: select_range(text, 3), (RangeNotSatisfiable,)),
         Parser(parse_operator),
         Parser(partial(range_options, None)),
+    ),
+    "uploaded files": (
+        binaries(
+            gzip.compress(b"a", mtime=0) + bytes(3) + bz2.compress(b"a") + lzma.compress(b"a", preset=0),
+            b"070701" + b"0" * 104 + bytes(2) + bytes.fromhex("502a4d180100000061 28b52ffd200109000061"),
+            b'HTTP/2 404\n\n<?xml version="1.0"?><!-- a --><html>',
+            "<!DOCTYPE html>".encode("utf-16"),
+        ),
+        Parser(follow_pipe),
+        Parser(is_html_page),
     ),
     "request body": (
         st.one_of(documents({"a": [1, {"b": "c"}], "d": 1.5}), binaries('{"a":1,"a":1}'.encode("utf-16"))),

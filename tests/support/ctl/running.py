@@ -57,10 +57,11 @@ class _Keyboard(io.StringIO):
         return f"{self._operator()}\n"
 
 
-def ctl(socket: Path, *words: str, stdin: str = "", operator: Callable[[], str] | None = None) -> Done:
+def ctl(socket: Path, *words: str, stdin: str | bytes = "", operator: Callable[[], str] | None = None) -> Done:
     """Run a command, off a terminal unless an `operator` answers its questions. The command waits meanwhile."""
     out, err, before = io.StringIO(), io.StringIO(), sys.stdin
-    sys.stdin = _Keyboard(operator) if operator else io.TextIOWrapper(io.BytesIO(stdin.encode()))
+    piped = stdin.encode() if isinstance(stdin, str) else stdin
+    sys.stdin = _Keyboard(operator) if operator else io.TextIOWrapper(io.BytesIO(piped))
     try:
         with redirect_stdout(out), redirect_stderr(err):
             status = main(["--socket", str(socket), *words])

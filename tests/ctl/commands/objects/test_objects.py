@@ -1,5 +1,6 @@
 """`show`, `add`, `set` and `rm` of images, boot configurations and repositories, with a real agent."""
 
+import gzip
 import hashlib
 import json
 import os
@@ -164,6 +165,34 @@ def test_standard_input_is_a_file(agent):
     again = run(agent, "images add piped -", stdin="two")
     assert (again["changed"], again["content"], again["warnings"]) == (False, first, [])
     assert "The content is on 1 of 1 head." in ctl(agent.unix, "images", "set", "piped", "--content", "one").stdout
+
+
+@pytest.mark.parametrize(
+    ("command", "option"),
+    [("images", "--content"), ("bootconfigs", "--kernel"), ("bootconfigs", "--initramfs"), ("repos", "--iso")],
+)
+async def test_a_pipe_that_ends_within_its_compressed_stream_changes_nothing(own_agent, command, option):
+    whole = gzip.compress(os.urandom(2**16))
+    half = whole[: 2**15]
+    add = f"{command} add cut {'' if command == 'images' else option} -"
+    assert not run(own_agent, add, 1, stdin=half)["changed"]
+    assert run(own_agent, add, stdin=whole)["changed"]
+    before, names = run(own_agent, f"{command} show cut"), list_store(own_agent)
+
+    change = f"{command} set cut --description new {option} -"
+    refusal = run(own_agent, change, 1, stdin=half)
+    assert "it ends within its gzip stream" in refusal["error"]
+    assert not refusal["changed"]
+    assert run(own_agent, f"{command} show cut") == before
+    await wait_for(lambda: list_store(own_agent) <= names)
+
+    assert run(own_agent, f"{change} --chksum {hashlib.sha256(half).hexdigest()}", stdin=half)["changed"]
+
+
+def test_no_other_name_of_a_pipe_bypasses_that_check(agent):
+    reader, writer = os.pipe()
+    with open(reader, "rb"), open(writer, "wb"):
+        assert "For a pipe, write -" in run(agent, f"images add no /dev/fd/{reader}", 1)["error"]
 
 
 @pytest.mark.parametrize(
