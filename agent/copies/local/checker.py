@@ -93,10 +93,17 @@ class CopyChecker:
         self._announce(copies.values())
         return copies
 
-    async def inspect_open(self, file: NamedFile, status: os.stat_result) -> Copy:
-        """Return the state of an open file with this status, judged by what `file` expects."""
-        found = FoundFile(file.filename, FileStamp.of(status))
-        return judge_copy(file, found, await self._last_reading(file.filename))
+    async def inspect_open(self, file: NamedFile, status: os.stat_result, checksums: Collection[Checksum] = ()) -> Copy:
+        """Return the state of an open file with this status, judged by what `file` expects.
+
+        `checksums` are those of a read that has just ended. They count instead of the last one, and are not stored.
+        """
+        stamp = FileStamp.of(status)
+        reading = await self._last_reading(file.filename)
+        if checksums:
+            recorded = reading.recorded if reading else frozenset()
+            reading = replace(self._make_reading(stamp, checksums), recorded=recorded)
+        return judge_copy(file, FoundFile(file.filename, stamp), reading)
 
     async def check(self, file: NamedFile, mode: ReadMode) -> Copy:
         """Return a copy, after reading it if `mode` says so. Checks read one file at a time."""
@@ -134,7 +141,7 @@ class CopyChecker:
         """
         assert copy.found is not None
         assert copy.stamp is not None
-        hashers = [Hasher(algorithm) for algorithm in sorted(algorithms, reverse=True)]  # The strongest first.
+        hashers = [Hasher(algorithm) for algorithm in algorithms]
         stamp = copy.stamp
         failure = None
         is_complete = True
@@ -160,9 +167,15 @@ class CopyChecker:
             return replace(current, state=CopyState.UNKNOWN, cause=FailureCause.CHANGED, reason=reason)
         if failure:
             return await self.remember_failure(copy.file, stamp, failure, current.found)
-        strongest, *others = (hasher.checksum for hasher in hashers)
-        reading = CopyReading(stamp, strongest, tuple(others), self._now())
+        reading = self._make_reading(stamp, [hasher.checksum for hasher in hashers])
         return await self._store_reading(copy.file, reading, current.found)
+
+    async def remember_read(self, file: NamedFile, status: os.stat_result, checksums: Collection[Checksum]) -> None:
+        """Store the checksums that another reader has found, if the name still leads to the content that it read."""
+        stamp = FileStamp.of(status)
+        current = await self._inspect_one(file)
+        if current.stamp and current.stamp.has_same_content(stamp):
+            await self._store_reading(file, self._make_reading(stamp, checksums), current.found)
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
         """Store the checksum that was computed while a file was written, so that it need not be read."""
@@ -251,6 +264,10 @@ class CopyChecker:
 
     async def _inspect_one(self, file: NamedFile) -> Copy:
         return (await self.inspect([file]))[file.filename]
+
+    def _make_reading(self, stamp: FileStamp, checksums: Collection[Checksum]) -> CopyReading:
+        strongest, *others = sorted(checksums, reverse=True)  # sha256 sorts after sha1.
+        return CopyReading(stamp, strongest, tuple(others), self._now())
 
     def _must_read(self, copy: Copy, mode: ReadMode) -> bool:
         if mode == "changed":

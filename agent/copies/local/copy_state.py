@@ -12,7 +12,7 @@ from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.files.file_entries import format_timestamp
-from agent.files.upload_names import digits_in_name, is_upload_name
+from agent.files.upload_names import contradicts_name, digits_in_name, is_upload_name, is_uploaded
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
@@ -297,11 +297,25 @@ def _judge_regular_file(copy: Copy, stamp: FileStamp) -> Copy:
         if file.size not in (None, stamp.size):
             problem = f"it has {stamp.size} bytes instead of {file.size}"
         return replace(copy, state=CopyState.DAMAGED, reason=problem)
+    elif last and _only_name_contradicts(file, last):
+        return replace(copy, state=CopyState.DAMAGED, reason="its checksum is not the one in its name")
     elif last and last.mismatches(file.expected):
         return _as_disputed(copy, CopyState.UNKNOWN)  # It matches one object, and not another.
     elif last and file.expected and file.expected.issubset(last.checksums.values()):
         return replace(copy, state=CopyState.INTACT) if is_current else copy
     return _judge_by_size(copy, stamp, is_current=is_current)
+
+
+def _only_name_contradicts(file: NamedFile, last: CopyReading) -> bool:
+    """Return whether an upload differs from its name, and the objects that name it record no checksum.
+
+    It may have been edited on purpose if the last checksum that they had is not the one in its name.
+    """
+    if file.checksums or not file.fields:
+        return False
+    if last.recorded and not any(is_uploaded(file.filename, str(checksum)) for checksum in last.recorded):
+        return False
+    return any(contradicts_name(file.filename, checksum) for checksum in last.checksums.values())
 
 
 def _judge_by_size(copy: Copy, stamp: FileStamp, *, is_current: bool) -> Copy:

@@ -3,13 +3,13 @@
 import asyncio
 import os
 import stat
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping
+from contextlib import aclosing, asynccontextmanager, suppress
 from typing import Any
 
 import structlog
 
-from agent.base.checksums import Checksum, parse_checksum
+from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher, parse_checksum
 from agent.base.disks.disks import Disks
 from agent.base.errors import Conflict, NotFound, Unavailable
 from agent.base.text.advice import Message, ctl, operands
@@ -28,7 +28,7 @@ from agent.files.file_store import FileStore
 from agent.files.references.service import References
 from agent.files.trash.service import TrashService
 from agent.files.unused.exposed_files import explain_obstacle
-from agent.files.upload_names import is_upload_name
+from agent.files.upload_names import contradicts_name, is_upload_name
 
 log = structlog.get_logger()
 
@@ -154,25 +154,41 @@ class OwnCopies:
         """
         name = str(reference["filename"])
         file = await self._describe(name)
-        checksum = parse_checksum(reference.get("chksum"))
-        size = reference.get("size")
-        # The field's own checksum wins, because the other objects that name the file may be wrong.
-        expected = file
-        if checksum or not file.checksums:
-            sizes = frozenset([size] if size else ())
-            checksums = frozenset([checksum] if checksum else ())
-            expected = NamedFile(filename=name, sizes=sizes, checksums=checksums, checksum=checksum)
         async with open_stored_file(self._disks, self._live.config.files.root, name) as stored:
-            copy = await self._checker.inspect_open(expected, stored.status)
-            if copy.state is CopyState.DAMAGED:
-                verify = ctl("files", "verify", *operands(name))
-                reason = Message(t"this head's copy of {name} is damaged: {copy.reason}. Run: {verify}")
-                raise Conflict(reason, code="damaged")
+            copy = await self._checker.inspect_open(_expect(file, reference), stored.status)
+            _refuse_damaged(copy)
             try:
                 yield stored
             finally:
                 if stored.failure:
                     await self._checker.remember_failure(file, FileStamp.of(stored.status), stored.failure)
+
+    async def read_checked(self, reference: Mapping[str, Any], stored: OpenFile) -> AsyncGenerator[bytes]:
+        """Yield the whole file that `open` has opened. An upload is compared with its name before its last block.
+
+        Raises Conflict (`damaged`) once the damage is stored, so that a client cannot resume and get the rest.
+        A match is not stored: the page cache may hide a bad sector, which the periodic verification has to find.
+        """
+        file = await self._describe(stored.filename)
+        algorithms = file.algorithms | {DEFAULT_ALGORITHM} if is_upload_name(file.filename) else set()
+        hashers = [Hasher(algorithm) for algorithm in algorithms]
+        remaining = stored.size
+        async with aclosing(stored.blocks(0, stored.size, hashers)) as blocks:
+            async for block in blocks:
+                remaining -= len(block)
+                if not remaining:
+                    await self._check_name(reference, stored, [hasher.checksum for hasher in hashers])
+                yield block
+
+    async def _check_name(self, reference: Mapping[str, Any], stored: OpenFile, found: Collection[Checksum]) -> None:
+        """Raise Conflict if a file with these checksums contradicts its name, unless the records overrule that."""
+        if not any(contradicts_name(stored.filename, checksum) for checksum in found):
+            return
+        file = await self._describe(stored.filename)
+        copy = await self._checker.inspect_open(_expect(file, reference), stored.status, found)
+        if copy.state is CopyState.DAMAGED:
+            await self._checker.remember_read(file, stored.status, found)
+        _refuse_damaged(copy)
 
     async def _has_private_mode(self, filename: str) -> bool | None:
         """Return whether the mode of a file keeps other users out. None if the file cannot be opened."""
@@ -199,3 +215,21 @@ class OwnCopies:
     async def _describe(self, filename: str) -> NamedFile:
         """Return what the agent's own records say about a file. A download must not wait for the platform."""
         return (await self._catalog.files()).get(filename) or NamedFile(filename=filename)
+
+
+def _expect(file: NamedFile, reference: Mapping[str, Any]) -> NamedFile:
+    """Return what a field expects of its file. Its own checksum wins, because the other objects may be wrong."""
+    checksum = parse_checksum(reference.get("chksum"))
+    if file.checksums and not checksum:
+        return file
+    size = reference.get("size")
+    sizes = frozenset([size] if size else ())
+    checksums = frozenset([checksum] if checksum else ())
+    return NamedFile(filename=file.filename, sizes=sizes, checksums=checksums, checksum=checksum, fields=file.fields)
+
+
+def _refuse_damaged(copy: Copy) -> None:
+    if copy.state is CopyState.DAMAGED:
+        verify = ctl("files", "verify", *operands(copy.filename))
+        reason = Message(t"this head's copy of {copy.filename} is damaged: {copy.reason}. Run: {verify}")
+        raise Conflict(reason, code="damaged")

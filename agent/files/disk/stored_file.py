@@ -40,10 +40,10 @@ class OpenFile:
         self._directories = directories
         self._thread = thread
 
-    async def blocks(self, start: int, end: int) -> AsyncGenerator[bytes]:
-        """Yield the bytes from `start` up to `end`, in blocks."""
+    async def blocks(self, start: int, end: int, hashers: Sequence[Hasher] = ()) -> AsyncGenerator[bytes]:
+        """Yield the bytes from `start` up to `end`, in blocks. The file's thread passes each to `hashers` first."""
         while start < end:
-            block = await self._read(start, min(BLOCK_BYTES, end - start))
+            block = await self._read(start, min(BLOCK_BYTES, end - start), hashers)
             start += len(block)
             yield block
 
@@ -56,16 +56,11 @@ class OpenFile:
 
     async def feed(self, hashers: Sequence[Hasher], *, from_disk: bool = False) -> AsyncGenerator[int]:
         """Hash the whole file, and yield the size of each block. With `from_disk`, it bypasses the page cache."""
-
-        def update(block: bytes) -> None:
-            for hasher in hashers:
-                hasher.update(block)
-
         if from_disk:
             await self._thread.run(self._drop_cache)
         done = 0
         while done < self.size:
-            size = len(await self._read(done, min(BLOCK_BYTES, self.size - done), update))
+            size = len(await self._read(done, min(BLOCK_BYTES, self.size - done), hashers))
             done += size
             yield size
 
@@ -99,9 +94,11 @@ class OpenFile:
         with suppress(OSError):
             os.posix_fadvise(self._fd, 0, 0, os.POSIX_FADV_DONTNEED)
 
-    async def _read(self, offset: int, length: int, use: Callable[[bytes], object] = len) -> bytes:
+    async def _read(self, offset: int, length: int, hashers: Sequence[Hasher]) -> bytes:
         def work() -> bytes:
-            use(block := os.pread(self._fd, length, offset))
+            block = os.pread(self._fd, length, offset)
+            for hasher in hashers:
+                hasher.update(block)
             return block
 
         try:

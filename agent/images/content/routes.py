@@ -66,7 +66,9 @@ class _FieldHandlers:
             async with self.copies.open(reference) as file:
                 if self.kind is Kind.IMAGE and request.http.method == "GET":
                     self.note_download(record)
-                return await send_file(request, file, await self._look_up_date(request, file))
+                modified = await self._look_up_date(request, file)
+                read_whole = partial(self.copies.read_checked, reference, file)
+                return await send_file(request, file, modified, read_whole=read_whole)
 
     async def stat(self, request: RequestContext) -> Result:
         """Return the size and the time of this head's copy, with the recorded checksum."""

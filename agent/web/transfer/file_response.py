@@ -6,7 +6,7 @@ aiohttp's FileResponse opens a path itself, follows every link, and is three tim
 import asyncio
 import re
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from datetime import datetime
 from typing import Protocol
@@ -42,11 +42,17 @@ class ResponseFile(Protocol):
 
 
 async def send_file(
-    request: RequestContext, file: ResponseFile, modified: int | None = None, *, is_private: bool = False
+    request: RequestContext,
+    file: ResponseFile,
+    modified: int | None = None,
+    *,
+    is_private: bool = False,
+    read_whole: Callable[[], AsyncGenerator[bytes]] | None = None,
 ) -> Result:
     """Answer GET or HEAD. Raises PreconditionFailed and RangeNotSatisfiable.
 
     `modified` is the Last-Modified in seconds since the epoch. No other content of this path may have had it.
+    `read_whole` yields the body of an answer that is not a range, in place of `file.blocks`.
     After a failure in the body the connection is closed, so that the client sees that the file is not whole.
     """
     http = request.http
@@ -71,7 +77,12 @@ async def send_file(
         response.force_close()
     try:
         await response.prepare(http)
-        blocks = file.blocks(start, start if http.method == "HEAD" else end)
+        if http.method == "HEAD":
+            blocks = file.blocks(0, 0)
+        elif read_whole and response.status == 200:
+            blocks = read_whole()
+        else:
+            blocks = file.blocks(start, end)
         async with request.transfers.supervise(request.reauthorize), aclosing(blocks):
             async for block in blocks:
                 request.reauthorize()
