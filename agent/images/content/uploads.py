@@ -24,6 +24,7 @@ from agent.files.disk.incoming_file import IncomingFile, receive_file
 from agent.files.file_entries import format_timestamp
 from agent.files.upload_names import NONCE_BYTES, upload_name
 from agent.images.content.dead_uploads import DeadUploadSweeper
+from agent.images.validation.file_roles import iter_roles
 from agent.records.change_checks import name_conflict
 from agent.records.record import Record
 from agent.records.record_collection import RecordCollection
@@ -200,7 +201,8 @@ class UploadService:
             body = await schema.normalize(self._store, record.body, schema.read_patch(target.fields, record))
             # The files are not in the body yet. The placeholder shows the guards that more changes than the fields.
             changed = {**body, "some file": {}}
-            schema.guard(record.body, changed)
+            if not await self._may_only_repair(record, body):
+                schema.guard(record.body, changed)
             target.guard(record.body, changed)
         name = body.get("name")
         old_name = record.name if record else None
@@ -210,6 +212,14 @@ class UploadService:
             code = None if self._store.has_quorum else "no-quorum"
             raise Unavailable(problem, code=code)
         return record
+
+    async def _may_only_repair(self, record: Record, body: Body) -> bool:
+        """Return whether an upload to a frozen object may leave its record as it is. The write refuses any other."""
+        if not record.body.get("frozen") or body != record.body:
+            return False
+        filenames = [role.filename for role in iter_roles([record])]
+        copies = await self._copies.inspect(filenames)
+        return any(not copy.is_whole for copy in copies.values())
 
     async def _publish(self, target: UploadTarget, before: Record | None, files: Mapping[str, _ReceivedFile]) -> Record:
         """Rename the files and write the record."""

@@ -233,6 +233,15 @@ async def test_if_match_with_a_star_requires_a_file_until_the_commit(head):
     assert error((await announce(head, "If-Match: *"))[0]) == (412, "stale")
 
 
+async def test_a_frozen_object_takes_only_the_content_that_repairs_its_copy(head):
+    before = only(await ask(head, "PATCH", "/image/a", json={"frozen": True}))
+    (head.root / head.old).unlink()
+    assert error(await ask(head, "PUT", CONTENT, data=b"other")) == (409, "frozen")
+    assert not list(head.root.glob("a.*"))
+    assert only(await ask(head, "PUT", CONTENT, data=OLD)) == before
+    assert (head.root / head.old).read_bytes() == OLD
+
+
 async def test_a_frozen_object_a_witness_and_the_store_of_the_platform_take_no_upload(head):
     await ask(head, "PATCH", "/image/a", json={"frozen": True})
     assert error((await announce(head))[0]) == (409, "frozen")

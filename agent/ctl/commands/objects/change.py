@@ -5,6 +5,7 @@ from contextlib import ExitStack
 
 from msgspec import structs
 
+from agent.base.checksums import parse_checksum
 from agent.base.text.advice import Message, ctl
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
@@ -16,19 +17,20 @@ from agent.ctl.commands.objects.records import BOOTCONFIG, ReceivedObject
 from agent.ctl.commands.objects.results import ChangeOutcome, ObjectChange
 from agent.ctl.commands.objects.rollout.copies import count_copies
 from agent.ctl.commands.objects.rollout.wait import wait_for_heads
-from agent.ctl.commands.objects.upload.comparison import is_up_to_date, matches_copy, matches_record
+from agent.ctl.commands.objects.upload.comparison import has_intact_copy, is_up_to_date, matches_record
 from agent.ctl.commands.objects.upload.input_file import InputFile
 from agent.ctl.commands.objects.upload.writer import Edit, ObjectWriter, WrittenObject
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.result import Result
+from agent.files.upload_names import is_upload_name
 from agent.images.wire import ROLL_BACK
 
 _ROLLBACK_FIELDS = ("kernel", "initramfs", "image", "cmdline")
 
 
 def add_object(arguments: Arguments) -> Result[ObjectChange]:
-    """Add an object with its files. An object that exists without a file gets it."""
+    """Add an object with its files. An object that exists gets the files that it lacks, or that no head has."""
     doing = f"add {arguments.kind.noun} {arguments.name}"
     with ExitStack() as stack:
         wanted = read_edit(arguments, stack, doing)
@@ -46,40 +48,73 @@ def _create(arguments: Arguments, wanted: Edit, doing: str) -> ObjectChange:
 
 
 def _complete(arguments: Arguments, wanted: Edit, doing: str) -> ObjectChange:
-    """Give an existing object the files that it lacks. Raises CliError if it differs in anything else."""
+    """Give an existing object the files that it lacks or has lost. Raises CliError if it differs in anything else."""
     agent = arguments.agent
     before = get_object(agent, arguments.kind, arguments.name, doing)
+
+    def refusal(conflicts: list[str]) -> CliError:
+        reason = f"cannot {doing}: it exists, and differs in: {', '.join(conflicts)}"
+        command = make_set_command(arguments, before, conflicts)
+        return CliError(Message(t"{reason}. To change it: {command}"), code="exists")
+
     differing = before.select_differing(wanted.fields)
     lacking = {field: file for field, file in wanted.files.items() if field not in before.files}
     conflicts = list(differing)
     if lacking and "frozen" in conflicts:  # An incomplete object is frozen when it gets its files.
         conflicts.remove("frozen")
-    for field, file in wanted.files.items():
-        if field not in lacking and not matches_record(agent, before, field, file):
+    recorded = {field: file for field, file in wanted.files.items() if field not in lacking}
+    for field, file in sorted(recorded.items(), key=lambda item: item[1].size is None):  # A stream comes last.
+        checksum = parse_checksum(before.files[field].chksum)
+        if file.size is None and checksum and not conflicts:
+            # A stream can be read only once, and that may have to be its upload.
+            file.require(checksum, refusal([field]))
+        elif not matches_record(agent, before, field, file):
             conflicts.append(field)
     if conflicts:
-        reason = f"cannot {doing}: it exists, and differs in: {', '.join(conflicts)}"
-        command = make_set_command(arguments, before, conflicts)
-        raise CliError(Message(t"{reason}. To change it: {command}"), code="exists")
-    if not lacking:
-        return _verify_existing(arguments, before, wanted.files)
-    written = ObjectWriter(agent, before.kind, doing, before, if_match=before.etag).write(Edit(differing, lacking))
-    return _to_addition(ChangeOutcome.COMPLETED, written)
+        raise refusal(conflicts)
+    return _upload_needed(arguments, before, Edit(differing, lacking), recorded, doing)
+
+
+def _upload_needed(
+    arguments: Arguments, before: ReceivedObject, lacking: Edit, recorded: Mapping[str, InputFile], doing: str
+) -> ObjectChange:
+    """Write what an object lacks, and those of its `recorded` files that are lost. It reads this head's copies."""
+    agent = arguments.agent
+    damaged = {field: file for field, file in recorded.items() if not has_intact_copy(agent, before, field, file)}
+    lost = _select_lost(agent, before, damaged)
+    for field in recorded.keys() - lost.keys():
+        recorded[field].checksum()  # Reads a stream, and so compares it.
+    change = ObjectChange(ChangeOutcome.EXISTS_DAMAGED if damaged else ChangeOutcome.EXISTS, before.label, before)
+    if files := {**lacking.files, **lost}:
+        writer = ObjectWriter(agent, before.kind, doing, before, if_match=before.etag)
+        written = writer.write(Edit(lacking.fields, files))
+        change = _to_addition(ChangeOutcome.COMPLETED if lacking.files else ChangeOutcome.REPAIRED, written)
+    if unrepaired := [field for field in damaged if field not in lost]:
+        repair = make_set_command(arguments, before, unrepaired)
+        problem = f"this head has no intact copy of its {' and '.join(unrepaired)}"
+        return structs.replace(change, warnings=[*change.warnings, Message(t"{problem}. To repair it, run: {repair}")])
+    return change
+
+
+def _select_lost(agent: AgentEndpoint, stored: ReceivedObject, files: Mapping[str, InputFile]) -> dict[str, InputFile]:
+    """Return those of the files that have to be uploaded again, because no running head has an intact copy."""
+    holders = count_copies(agent, {field: stored.files[field].filename for field in files}).holders
+
+    def is_lost(field: str) -> bool:
+        found = holders.get(field)
+        if is_upload_name(stored.files[field].filename):
+            return not (found and found.present)
+        # A registered file that differs may be a new build, which `add` must not replace.
+        return found is not None and not (found.sources or found.damaged)
+
+    return {field: file for field, file in files.items() if not file.in_store and is_lost(field)}
 
 
 def _to_addition(outcome: ChangeOutcome, written: WrittenObject) -> ObjectChange:
     after = written.after
+    if outcome is ChangeOutcome.REPAIRED and not written.changed:  # An intact copy has arrived during the upload.
+        return ObjectChange(ChangeOutcome.EXISTS, after.label, after, warnings=written.warnings)
     return ObjectChange(outcome, after.label, after, written.changed, files=written.files, warnings=written.warnings)
-
-
-def _verify_existing(arguments: Arguments, stored: ReceivedObject, files: Mapping[str, InputFile]) -> ObjectChange:
-    """Return the result of an `add` whose object is already recorded. It reads this head's copies."""
-    damaged = [field for field, file in files.items() if not matches_copy(arguments.agent, stored, field, file)]
-    if not damaged:
-        return ObjectChange(ChangeOutcome.EXISTS, stored.label, stored)
-    repair = make_set_command(arguments, stored, damaged)
-    warning = Message(t"this head has no intact copy of its {' and '.join(damaged)}. To repair it, run: {repair}")
-    return ObjectChange(ChangeOutcome.EXISTS_DAMAGED, stored.label, stored, warnings=[warning])
 
 
 def set_object(arguments: Arguments) -> Result[ObjectChange]:
@@ -107,7 +142,7 @@ def _check_set_options(arguments: Arguments, wanted: Edit, doing: str) -> None:
 def _update(agent: AgentEndpoint, before: ReceivedObject, edit: Edit, doing: str) -> ObjectChange:
     if not edit.names:
         return ObjectChange(ChangeOutcome.ALREADY_SET, before.label, before)
-    if not edit.unfreezes:
+    if before.is_frozen and not edit.unfreezes and not _only_repairs(agent, before, edit):
         before.check_not_frozen(doing)
     written = ObjectWriter(agent, before.kind, doing, before).write(edit)
     after = written.after
@@ -123,6 +158,14 @@ def _update(agent: AgentEndpoint, before: ReceivedObject, edit: Edit, doing: str
         files=written.files,
         warnings=written.warnings,
         can_roll_back=before.kind is BOOTCONFIG and boots_differently and _can_roll_back(agent, after),
+    )
+
+
+def _only_repairs(agent: AgentEndpoint, before: ReceivedObject, edit: Edit) -> bool:
+    """Return whether an edit has nothing but uploads of the content that the object records."""
+    return not edit.fields and all(
+        field in before.files and file.size and not file.in_store and matches_record(agent, before, field, file)
+        for field, file in edit.files.items()
     )
 
 

@@ -61,6 +61,8 @@ class ChangeOutcome(Enum):
     ADDED = auto()
     COMPLETED = auto()
     """`add` gave an existing object the files that it lacked."""
+    REPAIRED = auto()
+    """`add` uploaded a file again, because no running head had an intact copy."""
     EXISTS = auto()
     EXISTS_DAMAGED = auto()
     """`add` found the same record, but this head has no intact copy of a file."""

@@ -32,6 +32,7 @@ from agent.images.wire import Fields
 _SUMMARIES = {
     ChangeOutcome.ADDED: "Added {label}.",
     ChangeOutcome.COMPLETED: "Completed {label}.",
+    ChangeOutcome.REPAIRED: "Repaired {label}: no running head had an intact copy.",
     ChangeOutcome.EXISTS: "Nothing changed: {label} exists, and is the same.",
     ChangeOutcome.EXISTS_DAMAGED: "Nothing changed: {label} exists.",
     ChangeOutcome.CHANGED: "Changed {label}: {fields}.",

@@ -221,12 +221,14 @@ def test_a_wrong_value_is_found_before_the_upload(own_agent, mistake):
 
 
 @pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_text("eno")])
-def test_add_again_says_that_the_file_is_lost_or_damaged(own_agent, harm):
-    harm(stored(own_agent, run(own_agent, "images add lost one")["content"]))
+@pytest.mark.parametrize("source", ["one", "-"])
+def test_add_again_replaces_the_only_copy_if_it_is_lost_or_damaged(own_agent, harm, source):
+    content = run(own_agent, "images add lost one")["content"]
+    harm(stored(own_agent, content))
+    assert "Repaired image lost" in ctl(own_agent.unix, "images", "add", "lost", source, stdin="one").stdout
+    assert stored(own_agent, content).read_text() == "one"
     again = run(own_agent, "images add lost one")
-    assert not again["changed"]
-    assert stored(own_agent, run(own_agent, again["warnings"][0].partition("cw-headctl ")[2])["content"]).exists()
-    assert run(own_agent, "images add lost one")["warnings"] == []
+    assert (again["changed"], again["content"], again["warnings"]) == (False, content, [])
 
 
 def test_a_file_of_the_store_is_registered_and_not_copied(own_agent):

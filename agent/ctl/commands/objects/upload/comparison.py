@@ -26,6 +26,16 @@ def matches_copy(agent: AgentEndpoint, stored: ReceivedObject, field: str, file:
     return checksum == stored_checksum(agent, stored.kind.endpoints.download(field).at(stored.uid), file.size)
 
 
+def has_intact_copy(agent: AgentEndpoint, stored: ReceivedObject, field: str, file: InputFile) -> bool:
+    """Return whether this head's copy has the recorded content, which `file` has too. It leaves a stream unread."""
+    recorded = stored.files[field]
+    checksum = parse_checksum(recorded.chksum)
+    if file.size is not None or checksum is None:
+        return matches_copy(agent, stored, field, file)
+    download = stored.kind.endpoints.download(field).at(stored.uid)
+    return checksum == stored_checksum(agent, download, recorded.size, checksum.algorithm)
+
+
 def is_up_to_date(agent: AgentEndpoint, stored: ReceivedObject, field: str, file: InputFile) -> bool:
     """Return whether the object has this file and its checksum. So `set` also replaces a lost or damaged copy."""
     if file.size is None:  # A stream can be read only once, so the agent compares it.
@@ -33,8 +43,6 @@ def is_up_to_date(agent: AgentEndpoint, stored: ReceivedObject, field: str, file
     recorded = stored.files.get(field)
     if recorded is None or not parse_checksum(recorded.chksum):
         return False
-    if not matches_record(agent, stored, field, file):
-        return False
     if file.in_store:
-        return file.is_stored_as(recorded.filename)
-    return matches_copy(agent, stored, field, file)
+        return file.is_stored_as(recorded.filename) and matches_record(agent, stored, field, file)
+    return matches_record(agent, stored, field, file) and matches_copy(agent, stored, field, file)

@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 
 from agent.base.api.endpoint import Endpoint
 from agent.base.api.wire import PRIVATE_HEADER
-from agent.base.checksums import BLOCK_BYTES, Checksum, Hasher
+from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.ctl.client.api import ApiResponse
 from agent.ctl.client.connection import AgentEndpoint, begin_request, send_request
 from agent.ctl.client.failures import DOCTOR_HINT, connection_error, parse_envelope
@@ -99,16 +99,18 @@ def _in_chunks(pieces: Generator[bytes]) -> Generator[bytes]:
     yield b"0\r\n\r\n"
 
 
-def stored_checksum(agent: AgentEndpoint, download: Endpoint[bytes], size: int | None) -> Checksum | None:
-    """Hash the file that the agent serves. None if it cannot send one of this size. Raises CliError."""
+def stored_checksum(
+    agent: AgentEndpoint, download: Endpoint[bytes], size: int | None, algorithm: str = DEFAULT_ALGORITHM
+) -> Checksum | None:
+    """Hash the file that the agent serves. None if it cannot send it, or it has another size. Raises CliError."""
     doing = "compare with the file in the store"
     with closing(http.client.HTTPConnection("localhost")) as connection:
         try:
             response = send_request(connection, agent, download.method, download.path)
-            if response.status != 200 or response.length != size:
+            if response.status != 200 or size not in (None, response.length):
                 return None
-            hasher = Hasher()
-            with show_transfer("check the store's copy", size) as progress:
+            hasher = Hasher(algorithm)
+            with show_transfer("check the store's copy", response.length) as progress:
                 while block := response.read(BLOCK_BYTES):
                     hasher.update(block)
                     progress.advance(len(block))
