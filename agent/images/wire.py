@@ -234,6 +234,8 @@ class FileInStore(Struct, frozen=True):
     inode: int
     size: int
     mtime: str
+    chksum: str | None = None
+    """Only on request, and only for a file that an operator may register without reading it."""
 
 
 FIND_IN_STORE = Endpoint("GET", "/head/files/stat", FileInStore | None)

@@ -72,6 +72,23 @@ def test_an_operator_operates_and_what_is_root_s_is_denied(own: Head) -> None:
     assert denied.stderr.count("\n") == 1
 
 
+def test_an_operator_undoes_the_replacement_of_an_image_in_a_closed_store(own: Head) -> None:
+    member = ("setpriv", "--reuid=nobody", "--regid=clusterware-admin", "--clear-groups")
+    images = (*member, "cw-headctl", "--json", "images")
+    own.run("sh", "-c", "cd /tmp; echo old > old; echo new > new; chown nobody old new; chmod 600 old")
+    former = json.loads(own.run(*images, "add", "undone", "/tmp/old").stdout)["content"]
+    path = f"{own.store}/{former['filename']}"
+    for name in (former["filename"], path):
+        own.run(*images, "set", "undone", "--content", "/tmp/new")
+        undo = (*images, "set", "undone", "--content", name)
+        assert "wrong-checksum" in own.run(*undo, "--chksum", "0" * 64, check=False).stdout
+        assert "use sudo" in own.run(*undo, "--chksum", "0" * 40, check=False).stdout
+        assert json.loads(own.run(*undo).stdout)["content"] == former
+        assert not json.loads(own.run(*undo).stdout)["changed"]
+    assert own.run(*member, "cat", path, check=False).returncode
+    own.api("DELETE", "/image/undone")
+
+
 def test_an_operator_is_told_how_to_register_a_file_of_a_closed_store(own: Head) -> None:
     own.write(f"{own.store}/site.img", b"\0image")
     add = ("setpriv", "--reuid=nobody", "--regid=clusterware-admin", "--clear-groups", "cw-headctl", "images", "add")

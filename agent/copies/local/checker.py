@@ -99,7 +99,7 @@ class CopyChecker:
         `checksums` are those of a read that has just ended. They count instead of the last one, and are not stored.
         """
         stamp = FileStamp.of(status)
-        reading = await self._last_reading(file.filename)
+        reading = await self.last_reading(file.filename)
         if checksums:
             recorded = reading.recorded if reading else frozenset()
             reading = replace(self._make_reading(stamp, checksums), recorded=recorded)
@@ -202,27 +202,31 @@ class CopyChecker:
     ) -> Copy:
         """Store a failed read. It replaces an earlier success, but a copy that was read as damaged stays damaged."""
         is_media_error = isinstance(error.__cause__, OSError) and error.__cause__.errno in _DAMAGE_ERRORS
-        before = judge_copy(file, FoundFile(file.filename, stamp), await self._last_reading(file.filename))
+        before = judge_copy(file, FoundFile(file.filename, stamp), await self.last_reading(file.filename))
         failure = ReadFailure(error.reason, steps_of(error.message), is_media_error)
         failure, at = judge_failure(before, failure, self._now())
         return await self._store_reading(file, CopyReading(stamp, None, at=at, failure=failure), found)
 
     async def is_current(self, copy: Copy) -> bool:
         """Return whether an object still names the file, and nothing has read it since."""
-        return copy.filename in self._announced and await self._last_reading(copy.filename) is copy.reading
+        return copy.filename in self._announced and await self.last_reading(copy.filename) is copy.reading
 
     async def has_had(self, filename: str) -> bool:
         """Return whether this head has had a needed file. Across a restart, only a reading shows that."""
-        return filename in self._seen or await self._last_reading(filename) is not None
+        return filename in self._seen or await self.last_reading(filename) is not None
 
     async def list_files_with(self, checksum: Checksum) -> list[str]:
         """Return the files that had this checksum when they were last read."""
         readings = await self._readings.get()
         return [name for name, reading in readings.items() if checksum in (reading.checksum, *reading.others)]
 
+    async def last_reading(self, filename: str) -> CopyReading | None:
+        """Return the last reading of a file with this name."""
+        return (await self._readings.get()).get(filename)
+
     async def last_recorded(self, filename: str) -> frozenset[Checksum]:
         """Return the last checksums that objects had for a file that this head has read."""
-        reading = await self._last_reading(filename)
+        reading = await self.last_reading(filename)
         return reading.recorded if reading else frozenset()
 
     async def list_readings(self) -> dict[str, CopyReading]:
@@ -328,9 +332,6 @@ class CopyChecker:
 
     def _now(self) -> float:
         return self._clock.now().timestamp()
-
-    async def _last_reading(self, filename: str) -> CopyReading | None:
-        return (await self._readings.get()).get(filename)
 
 
 def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReading | None:

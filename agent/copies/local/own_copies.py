@@ -107,6 +107,26 @@ class OwnCopies:
         file = await self._catalog.find_with_checksum(filename)
         return file.checksums if file else await self.last_recorded(filename)
 
+    async def disclose_checksum(self, stored: OpenFile) -> Checksum | None:
+        """Return the SHA-256 of a file that an object has had, if all whom the store admits may read it.
+
+        An operator could download such a file from its object. The file is read only if it has to be.
+        """
+        name = stored.filename
+        stamp = FileStamp.of(stored.status)
+        last = await self._checker.last_reading(name)
+        if is_upload_name(name):
+            # A private upload is readable by those whom a closed store admits, until `chmod 600`.
+            is_allowed = bool(stored.status.st_mode & stat.S_IRGRP)
+        else:
+            was_named = last is not None and last.was_named and last.stamp.has_same_content(stamp)
+            is_allowed = was_named and not await stored.is_private()
+        if not is_allowed:
+            return None
+        if last is None or last.stamp != stamp or DEFAULT_ALGORITHM not in last.checksums:
+            last = (await self.read(name)).reading
+        return last.checksums.get(DEFAULT_ALGORITHM) if last and last.stamp.has_same_content(stamp) else None
+
     async def make_readable(self, filename: str) -> bool:
         """Let all users read a file, if it is this head's upload or copy. Return whether they now may."""
         with suppress(NotFound, Unavailable, OSError):

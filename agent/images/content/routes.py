@@ -228,13 +228,14 @@ class _MultipartHandlers:
         return upload if record else f"create the object with POST {endpoints.create.path}, and {upload}"
 
 
-@Route(FIND_IN_STORE, RouteAccess.LOCAL, parameters=("filename",))
+@Route(FIND_IN_STORE, RouteAccess.LOCAL, parameters=("filename",), flags=("chksum",))
 async def find_in_store(
-    request: RequestContext, disks: Disks, uploads: UploadService, live: LiveConfig
+    request: RequestContext, disks: Disks, uploads: UploadService, copies: OwnCopies, live: LiveConfig
 ) -> Result[FileInStore | None]:
     """Describe a file that an object can name, by its name in the store or its absolute path.
 
-    The answer for any other path is null, and no error: `cw-headctl` asks before each upload.
+    The answer for any other path is null, and no error: `cw-headctl` asks before each upload. `chksum` asks for
+    the checksum of a file that an object has had, for an operator whom a closed store keeps from reading it.
     """
     uploads.check_holds_files()
     root = live.config.files.root
@@ -248,7 +249,9 @@ async def find_in_store(
         with request.transfers.admit(local=True):
             async with open_stored_file(disks, root, filename) as file:
                 mtime = format_timestamp(file.status.st_mtime_ns)
-                return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime))
+                checksum = await copies.disclose_checksum(file) if request.flag("chksum") else None
+                chksum = str(checksum) if checksum else None
+                return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime, chksum))
     except NotFound:
         return Result(None)
     except Unavailable as err:
@@ -334,4 +337,4 @@ def routes(
             bound += _routes_of_field(handlers, schema, permission, what)
         multipart = _MultipartHandlers(objects, uploads, registrations, multipart_reporter, schema.kind, tuple(fields))
         bound += _routes_of_object(multipart, schema, permission)
-    return [*bound, find_in_store.bind(disks, uploads, live)]
+    return [*bound, find_in_store.bind(disks, uploads, copies, live)]
