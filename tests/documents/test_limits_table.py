@@ -12,6 +12,7 @@ from agent.copies import jobs
 from agent.copies.fetch import fetcher, partial_files
 from agent.copies.holders import inventory
 from agent.ctl.client import cleanup_wait
+from agent.ctl.commands.objects.upload import stream_check
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
@@ -79,6 +80,11 @@ LIMITS = {
     ),
     "timeout for a body": request_context.BODY_TIMEOUT,
     "idle timeout of an upload": file_request.IDLE_TIMEOUT,
+    "expansion of a compressed [pipe](images.md#pipes) that is checked": (
+        stream_check.MAX_EXPANSION,
+        stream_check.EXPANSION_WINDOW,
+    ),
+    "memory to decompress a pipe, as after `zstd --long=30`": stream_check.MAX_MEMORY,
     "timeout of a download": (file_response.BLOCK_TIMEOUT, checksums.BLOCK_BYTES),
     "concurrent uploads and downloads, counted separately for the Unix socket and TLS": transfers.MAX_TRANSFERS,
     "time for an upload or download to finish when the agent stops": transfers.STOP_GRACE,
