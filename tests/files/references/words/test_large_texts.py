@@ -69,7 +69,7 @@ def words_of(text: str) -> list[Word]:
 
 
 def pack(text: str) -> str:
-    return base64.b64encode(gzip.compress(text.encode(), mtime=0)).decode()
+    return base64.b64encode(gzip.compress(text.encode(), 9, mtime=0)).decode()
 
 
 async def unread(setup: FilesSetup) -> dict[str, str]:
