@@ -2,15 +2,16 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from uuid import uuid4
 
-from agent.base.errors import Conflict, NotFound, PreconditionFailed
+from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.base.text.forms import normalize_uid
 from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
-from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore, split_into_commits
+from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore, pack_into_commits
 
 ChangeCallback = Callable[[Record, Record], None]
 """Gets a record before and after a change, once the change is committed."""
@@ -18,6 +19,8 @@ ImpliedChanges = Callable[[Record, Body | None, datetime], Sequence[Put]]
 """Gets a record, its new body (None to delete it) and the time. Returns further records to write. Runs in a thread."""
 RelatedWrites = Callable[[Record, Body], Awaitable[Sequence[Put]]]
 """Gets a record and its new body. Returns further writes that depend on other records, such as their links to it."""
+TrailingWrites = Callable[[str, Body | None, Body | None], Awaitable[Sequence[Change]]]
+"""Gets a record's uid, and its body before and after: None if it does not exist. Returns what records that event."""
 
 _ATTEMPTS = 50
 """Attempts of one change. Each failed attempt means that another change succeeded."""
@@ -62,15 +65,23 @@ def build_put(spec: RecordSchema, uid: str, body: Body, expect: int) -> Put:
     return Put(spec.kind, uid, body, name, expect, find_record_references(spec.kind, body))
 
 
-async def commit_with_implied(store: RecordStore, change: Change, implied: Sequence[Put]) -> int:
-    """Commit a change together with the records that it implies. Returns the revision.
+async def commit_with_implied(
+    store: RecordStore, change: Change, implied: Sequence[Put], trailing: Sequence[Change] = ()
+) -> int:
+    """Commit a change together with the records that it implies, and those that trail it. Returns the revision.
 
-    If one commit is too small, those records are written first, so that the change is never there without them.
+    If one commit is too small, the implied records are written first, so that the change is never there without them.
+    The trailing ones are written last, so that they are never there without the change. It succeeds even if they fail.
     """
-    *earlier, last = split_into_commits([*implied, change])
-    for batch in earlier:
+    groups: list[Sequence[Change]] = [[put] for put in implied]
+    batches = pack_into_commits([*groups, [change, *trailing]])
+    while change not in (batch := next(batches)):
         await store.commit(*batch)
-    return await store.commit(*last)
+    revision = await store.commit(*batch)
+    with suppress(AgentError):
+        for batch in batches:
+            await store.commit(*batch)
+    return revision
 
 
 class RecordCollection:
@@ -84,12 +95,14 @@ class RecordCollection:
         *,
         implied: ImpliedChanges,
         related_writes: RelatedWrites | None = None,
+        trailing_writes: TrailingWrites | None = None,
     ) -> None:
         self.schema = schema
-        self._store = store
+        self.store = store
         self._on_change = on_change
         self._implied = implied
         self._related_writes = related_writes
+        self._trailing_writes = trailing_writes
         self._write_lock = asyncio.Lock()
         """Lets concurrent changes wait for each other. Without it they would have to repeat."""
 
@@ -99,7 +112,7 @@ class RecordCollection:
 
     async def list_records(self) -> Sequence[Record]:
         """Return all records."""
-        return await self._store.list_records(self.schema.kind)
+        return await self.store.list_records(self.schema.kind)
 
     async def has(self, key: str) -> bool:
         """Return whether a record has this uid or name."""
@@ -111,7 +124,7 @@ class RecordCollection:
 
     async def get(self, key: str) -> Record:
         """Return the record with this uid or name. Raises NotFound."""
-        record = await find_record(self._store, self.schema.kind, key, has_names=self.schema.name is not None)
+        record = await find_record(self.store, self.schema.kind, key, has_names=self.schema.name is not None)
         if record is None:
             field = "uid or name" if self.schema.name else "uid"
             raise NotFound(f"no {self.schema.kind} has the {field} {key[:100]!r}")
@@ -120,9 +133,10 @@ class RecordCollection:
     async def create(self, body: Body) -> Record:
         """Create a record. Raises InvalidValue, and Conflict if the uid or the name is in use."""
         uid, fields = self.schema.read_new(body)
-        fields = await self.schema.normalize(self._store, {}, fields)
+        fields = await self.schema.normalize(self.store, {}, fields)
         put = await asyncio.to_thread(build_put, self.schema, uid or uuid4().hex, fields, ABSENT)
-        return _committed_record(put, await self._store.commit(put))
+        trailing = await self._list_trailing(put.uid, None, fields)
+        return _committed_record(put, await commit_with_implied(self.store, put, (), trailing))
 
     async def patch(self, key: str, body: Body, expect: int | None = None, guard: Guard = allow_change) -> Record:
         """Change the given fields.
@@ -143,7 +157,8 @@ class RecordCollection:
             record = await self.get_at_revision(key, expect)
             self.schema.guard(record.body, None)
             implied = await asyncio.to_thread(self._implied, record, None, datetime.now(UTC))
-            await commit_with_implied(self._store, Delete(record.kind, record.uid, record.revision), implied)
+            trailing = await self._list_trailing(record.uid, record.body, None)
+            await commit_with_implied(self.store, Delete(record.kind, record.uid, record.revision), implied, trailing)
             return record
 
         async with self._write_lock:
@@ -158,10 +173,13 @@ class RecordCollection:
             )
         return record
 
+    async def _list_trailing(self, uid: str, before: Body | None, after: Body | None) -> Sequence[Change]:
+        return await self._trailing_writes(uid, before, after) if self._trailing_writes else ()
+
     async def _change(self, key: str, expect: int | None, edit: Callable[[Record], Body], guard: Guard) -> Record:
         async def attempt() -> Record:
             record = await self.get_at_revision(key, expect)
-            body = await self.schema.normalize(self._store, record.body, edit(record))
+            body = await self.schema.normalize(self.store, record.body, edit(record))
             if body == record.body:
                 return record
             self.schema.guard(record.body, body)
@@ -173,8 +191,9 @@ class RecordCollection:
                 )
             )
             related = await self._related_writes(record, body) if self._related_writes else ()
+            trailing = await self._list_trailing(record.uid, record.body, body)
             try:
-                revision = await commit_with_implied(self._store, put, [*implied, *related])
+                revision = await commit_with_implied(self.store, put, [*implied, *related], trailing)
             except (NotFound, PreconditionFailed) as err:
                 if related:
                     raise _StaleLink(err.message) from err

@@ -185,14 +185,31 @@ class RecordStore(Protocol):
 
 def split_into_commits[C: Change](changes: Iterable[C]) -> Iterator[list[C]]:
     """Split the changes, in their order, into commits that etcd accepts."""
+    return pack_into_commits([change] for change in changes)
+
+
+def pack_into_commits[C: Change](groups: Iterable[Sequence[C]]) -> Iterator[list[C]]:
+    """Like `split_into_commits`, but split a group only if it is too large for a commit of its own."""
     batch: list[C] = []
     size = 0
-    for change in changes:
-        length = len(msgspec.json.encode((change.body, change.references))) if isinstance(change, Put) else 0
-        if batch and (len(batch) == _MAX_CHANGES or size + length > _MAX_COMMIT_BYTES):
+    for group in groups:
+        lengths = [_measure(change) for change in group]
+        if batch and not _fits(len(batch) + len(group), size + sum(lengths)):
             yield batch
             batch, size = [], 0
-        batch.append(change)
-        size += length
+        for change, length in zip(group, lengths, strict=True):
+            if batch and not _fits(len(batch) + 1, size + length):
+                yield batch
+                batch, size = [], 0
+            batch.append(change)
+            size += length
     if batch:
         yield batch
+
+
+def _measure(change: Change) -> int:
+    return len(msgspec.json.encode((change.body, change.references))) if isinstance(change, Put) else 0
+
+
+def _fits(count: int, size: int) -> bool:
+    return count <= _MAX_CHANGES and size <= _MAX_COMMIT_BYTES
