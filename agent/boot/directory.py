@@ -86,6 +86,8 @@ class BootDirectory:
         """The files of all sets, relative to the store. None until the directory was read."""
         self.released: Mapping[str, float] = {}
         """Those of them that only former sets have, each with the monotonic time of the last link to such a set."""
+        self.active_images: Mapping[str, str] = {}
+        """The file of the image in each active set, relative to the store, by the name of the boot configuration."""
 
     def read(self, names: Collection[str] = ()) -> Listing:
         """List the directory, and note its files. `names` are those of the boot configurations, if known."""
@@ -188,6 +190,8 @@ class BootDirectory:
 
     def _note_files(self, listing: Listing) -> None:
         store = f"{os.path.realpath(self._store)}/"
+        images = {name: listing.find_active(name).get("image") for name in listing.links}
+        self.active_images = {name: path.removeprefix(store) for name, path in images.items() if path}
         self.filenames = frozenset(path.removeprefix(store) for one in listing.sets.values() for path in one.values())
         last_linked: dict[str, float] = {}
         for set_id, targets in listing.sets.items():
@@ -221,7 +225,7 @@ class BootDirectory:
             if (status := _stat_file(path, store)) is None:
                 return BootProblem(BootCause.FILE, f"its {part} is not a regular file in the store")
             if path != active.get(part) and (problem := check_bootable(part, path)):
-                return problem
+                return replace(problem, part=part)
             if not status.st_mode & stat.S_IROTH:
                 return BootProblem(BootCause.PRIVATE, f"not all users may read its {part}", path)
             self._stamps[path] = status.st_size, status.st_mtime_ns

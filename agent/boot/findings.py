@@ -3,9 +3,12 @@
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from agent.base.text.advice import Message, Text, command, ctl, operands, systemctl
+from msgspec import Struct
+
+from agent.base.text.advice import Command, Message, Text, command, ctl, operands, systemctl
 from agent.base.text.formatting import join_some
 from agent.boot.directory import SetCondition, SetState
+from agent.boot.former_sets import FormerSets, OtherImage
 from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, RoundResult
 from agent.boot.labels import WrongLabel, relabel_command
 from agent.boot.plan import BootCause, BootProblem
@@ -14,6 +17,7 @@ from agent.config.system_files import AGENT_UNIT, AGENT_USER
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, as_item, failed, ok, warning
+from agent.files.objects.links import label
 from agent.files.paths import escape_non_utf8
 
 CHECK = "boot directory"
@@ -21,7 +25,18 @@ PATIENCE = 60.0
 """Seconds for which a set may await files that are being copied or verified."""
 
 
-def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
+_Group = list[tuple[SetState, BootProblem]]
+"""The sets that share one finding."""
+
+
+class Explanation(Struct, frozen=True):
+    """What the records add to a round, by the uid of the boot configuration."""
+
+    other_images: Mapping[str, OtherImage] = {}
+    ways_back: Mapping[str, Command] = {}
+
+
+def check_outcome(outcome: RoundResult, root: Path, explanation: Explanation | None = None) -> list[Finding]:
     """Return the findings of a round."""
     if isinstance(outcome.error, DirectoryHangs):
         return [silent_disk(CHECK, root)]
@@ -48,18 +63,33 @@ def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
         findings.append(_report_labels(update.wrong_labels))
-    groups: dict[tuple[BootCause, bool, SetCondition], list[tuple[str, BootProblem]]] = {}
-    for state in sorted(update.states, key=lambda state: state.plan.name):
-        if state.problem and not _may_wait(state, outcome):
-            key = (state.problem.cause, state.problem.is_outside, state.condition)
-            groups.setdefault(key, []).append((state.plan.name, state.problem))
-    for (*_, condition), group in groups.items():
-        findings.append(_report_sets(group, condition))
+    findings += [_report_sets(group, explanation or Explanation()) for group in _group_problems(outcome)]
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
         detail = Message(t"the cmdline of {join_some(names)} has {'${image-url}'}, but there is no image")
         todo = Message(t"see `{ctl('bootconfigs', 'show', *operands(names[0]))}`, and set an image or another cmdline")
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-no-image", items=names))
     return findings or [ok(CHECK, THIS_HEAD, _count_sets(update.states))]
+
+
+def _group_problems(outcome: RoundResult) -> list[_Group]:
+    groups: dict[tuple[BootCause, bool, SetCondition], _Group] = {}
+    for state in sorted(outcome.update.states, key=lambda state: state.plan.name):
+        if state.problem and not _may_wait(state, outcome):
+            key = (state.problem.cause, state.problem.is_outside, state.condition)
+            groups.setdefault(key, []).append((state, state.problem))
+    return list(groups.values())
+
+
+async def _explain(outcome: RoundResult, former_sets: FormerSets) -> Explanation:
+    """A finding has one command, so only the first set of each needs its history."""
+    groups = _group_problems(outcome)
+    others = await former_sets.list_other_images() if groups else {}
+    ways_back = {}
+    for state, problem in (group[0] for group in groups):
+        uid = state.plan.uid
+        if problem.is_refusal and (way_back := await former_sets.find_way_back(state, others.get(uid))):
+            ways_back[uid] = way_back
+    return Explanation(others, ways_back)
 
 
 def _count_sets(states: Sequence[SetState]) -> str:
@@ -100,14 +130,27 @@ def _report_labels(by_name: Mapping[str, Sequence[WrongLabel]]) -> Finding:
     return warning(CHECK, THIS_HEAD, detail, todo, cause="boot-label", command=fix, items=items)
 
 
-def _report_sets(group: Sequence[tuple[str, BootProblem]], condition: SetCondition) -> Finding:
-    names = [name for name, _ in group]
+def _describe_set(state: SetState, problem: BootProblem, other: OtherImage | None) -> str:
+    if other is None:
+        return f"{state.plan.name} ({problem.reason})"
+    served = f"image {other.served.name}" if other.served.name else f"the file {other.served.filename}"
+    instead = f" instead of image {label(other.asked)}" if other.asked else ""
+    return f"{state.plan.name} ({problem.reason}; they get {served}{instead})"
+
+
+def _report_sets(group: _Group, explanation: Explanation) -> Finding:
+    names = [state.plan.name for state, _ in group]
+    condition = group[0][0].condition
     cause = group[0][1].cause
     is_outside = group[0][1].is_outside
-    reasons = join_some([f"{name} ({problem.reason})" for name, problem in group])
+    others = explanation.other_images
+    reasons = join_some([_describe_set(state, problem, others.get(state.plan.uid)) for state, problem in group])
     todo: Text = Message(t"see `{ctl('bootconfigs', 'show', *operands(names[0]))}`, and correct that field")
-    fix = None
-    if cause is BootCause.PRIVATE:
+    fix = explanation.ways_back.get(group[0][0].plan.uid)
+    if fix:
+        correction = "the cmdline" if cause is BootCause.CMDLINE else "that file"
+        todo = Message(t"correct {correction}, or go back: `{fix}`")
+    elif cause is BootCause.PRIVATE:
         fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
         todo = Message(t"let the web server read it: `{fix}`")
     elif is_outside:
@@ -130,7 +173,9 @@ def _report_sets(group: Sequence[tuple[str, BootProblem]], condition: SetConditi
     return report(CHECK, THIS_HEAD, detail, todo, cause=cause.value, command=fix, items=names)
 
 
-def boot_checks(keeper: BootKeeper | None, live: LiveConfig) -> list[DoctorCheck]:
+def boot_checks(
+    keeper: BootKeeper | None, live: LiveConfig, former_sets: FormerSets | None = None
+) -> list[DoctorCheck]:
     """Return the check, if `boot.directory` is set. It waits for a new round, so a round that hangs is a finding."""
 
     async def check() -> DoctorCheckResult:
@@ -142,6 +187,7 @@ def boot_checks(keeper: BootKeeper | None, live: LiveConfig) -> list[DoctorCheck
         if keeper.is_witness() and outcome.is_usable:
             return DoctorCheckResult([ok(CHECK, THIS_HEAD, "a witness keeps none")])
         is_waiting = any(_may_wait(state, outcome) for state in outcome.update.states)
-        return DoctorCheckResult(check_outcome(outcome, keeper.root), is_complete=outcome.is_usable and not is_waiting)
+        findings = check_outcome(outcome, keeper.root, await _explain(outcome, former_sets) if former_sets else None)
+        return DoctorCheckResult(findings, is_complete=outcome.is_usable and not is_waiting)
 
     return [DoctorCheck(CHECK, check, JOB)] if live.config.boot.directory else []

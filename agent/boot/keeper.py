@@ -18,6 +18,7 @@ from agent.base.text.formatting import join_some
 from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import BootCause, BootProblem, Plan, plan_sets
+from agent.boot.refusal_notes import RefusalNotes
 from agent.config import LiveConfig
 from agent.copies.background.replicator import Replicator
 from agent.copies.local.copy_state import OUTSIDE, Copy
@@ -80,12 +81,21 @@ class BootDisk:
         return ()
 
     async def list_released(self) -> dict[str, Text]:
-        """Return the files of all sets. Only the agent makes sets, so one reading of the disk is enough."""
-        if self.directory.filenames is None:
-            await self.run(self.directory.read)
+        """Return the files of all sets."""
+        await self._read_once()
         min_age = self._live.config.files.min_age
         former = explain_released(self.directory.released, "a former boot set has it", self._clock, min_age)
         return {name: former.get(name, "a boot set has it") for name in self.directory.filenames or ()}
+
+    async def list_active_images(self) -> Mapping[str, str]:
+        """Return the file of the image in each active set, by the name of the boot configuration."""
+        await self._read_once()
+        return self.directory.active_images
+
+    async def _read_once(self) -> None:
+        """Only the agent makes sets, so one reading of the disk is enough."""
+        if self.directory.filenames is None:
+            await self.run(self.directory.read)
 
 
 class RoundResult(Struct, frozen=True):
@@ -146,6 +156,7 @@ class BootKeeper:
         self._wake = asyncio.Event()
         self._next_round = asyncio.Event()
         self._awaited_since: dict[str, float] = {}
+        self._refusals = RefusalNotes(store, live.config.head.uid, clock)
         self.last: RoundResult | None = None
 
     def wake(self) -> None:
@@ -214,7 +225,11 @@ class BootKeeper:
             opened = [filename for filename in update.private - tried if await self._make_readable(filename)]
             tried |= update.private
             if not opened:
-                return replace(update, written=written)
+                break
+        # Before `--wait` learns of a refusal, because its user may roll back next.
+        if await self._refusals.update(update.states):
+            self.wake()
+        return replace(update, written=written)
 
 
 async def read_plans(store: RecordStore, url: str) -> list[Plan]:

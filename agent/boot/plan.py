@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import Struct
 
 from agent.boot.layout import ID_LENGTH, LOST_AND_FOUND, PARTS, SETS, TAG_LENGTH, compute_tag
+from agent.images.history.values import compute_set_digest
 from agent.records.record import Record
 
 MAX_CMDLINE_BYTES = 2047
@@ -54,6 +55,13 @@ class BootProblem(Struct, frozen=True):
     """The file is behind a link that leads out of the store."""
     is_corrupt: bool = False
     """The file is an upload whose damage is certain, which no set may offer."""
+    part: str | None = None
+    """The part of the set that cannot boot."""
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether the set itself is wrong, so that no wait, copy or chmod helps."""
+        return self.cause in (BootCause.UNBOOTABLE, BootCause.CMDLINE)
 
 
 class Plan(Struct, frozen=True):
@@ -66,6 +74,8 @@ class Plan(Struct, frozen=True):
     version: str
     """Is the same on all heads that have the same records."""
     problem: BootProblem | None
+    set_digest: str = ""
+    """Finds its versions in the history, also after a rename."""
 
     @property
     def lacks_image(self) -> bool:
@@ -82,7 +92,8 @@ def plan_sets(bootconfigs: Iterable[Record], images: Iterable[Record], url: str)
 def _plan_set(record: Record, images: Mapping[str, Record], url: str) -> Plan:
     body, name = record.body, record.name or record.uid
     image, cmdline = images.get(str(body.get("image"))), str(body.get("cmdline") or "")
-    references = [body.get("kernel"), body.get("initramfs"), image.body.get("content") if image else None]
+    content = image.body.get("content") if image else None
+    references = [body.get("kernel"), body.get("initramfs"), content]
     files = {part: filename for part, one in zip(PARTS, references, strict=True) if (filename := _filename(one))}
     problem = _check_name(name) or _check_cmdline(cmdline, files, url)
     if not problem and body.get("image") and "image" not in files:
@@ -90,7 +101,7 @@ def _plan_set(record: Record, images: Mapping[str, Record], url: str) -> Plan:
             BootCause.IMAGE, f"its image {image.name} has no file" if image else "its image was deleted"
         )
     version = _digest(name, cmdline, references)
-    return Plan(record.uid, name, files, cmdline, version, problem)
+    return Plan(record.uid, name, files, cmdline, version, problem, compute_set_digest(body, content))
 
 
 def _filename(reference: Any) -> str:
@@ -112,8 +123,10 @@ def _check_cmdline(cmdline: str, parts: Container[str], url: str) -> BootProblem
         reason = "has a control character"
     elif cmdline.rstrip(" ").endswith("\\"):
         reason = "ends with a backslash"
-    elif word := next((word for word in words if word in (";", "&&", "||") or word.startswith("#")), None):
-        reason = f"has the word {word[:20]}, which ends a command of iPXE"
+    elif word := next((word for word in words if word in (";", "&&", "||")), None):
+        reason = f"has the word {word}, which ends a command of iPXE"
+    elif any(word.startswith("#") for word in words):  # The rest of that word may be a secret.
+        reason = "has a word that begins with #, which ends a command of iPXE"
     elif len(" ".join(words).replace(_IMAGE_URL, f"{_set_url(url)}/image").encode()) > MAX_CMDLINE_BYTES:
         reason = f"would have more than {MAX_CMDLINE_BYTES} bytes"
     else:

@@ -15,12 +15,22 @@ class ServedSet(Struct, frozen=True, omit_defaults=True):
     is_unbootable: bool = False
 
 
+class ServedImage(Struct, frozen=True):
+    """The file that nodes get as the image, relative to the store. `uid` and `name` are null if no image has it."""
+
+    filename: str
+    uid: str | None = None
+    name: str | None = None
+
+
 class ServedSets(Struct, frozen=True):
     """The boot directory of one head. `url` is None if it has none. With a `reason`, no set is known to be active."""
 
     url: str | None = None
     sets: dict[str, ServedSet] = {}
     reason: str | None = None
+    other_images: dict[str, ServedImage] = {}
+    """Where nodes get another image than was asked for, by the uid of the boot configuration."""
 
 
 class SetHeads(Struct, frozen=True, omit_defaults=True):
@@ -41,6 +51,8 @@ class SetHeads(Struct, frozen=True, omit_defaults=True):
     """Those of `in_force` on which an SELinux label may keep the web server from the set."""
     without_directory: dict[str, str] = {}
     """The names of the heads that have no boot directory although another head has one, by uid. No witness is there."""
+    other_images: dict[str, ServedImage] = {}
+    """What nodes get from those of `behind` that serve another image than was asked for, by the uid of the head."""
 
 
 SERVED_SETS = Endpoint("GET", "/head/files/boot-sets", ServedSets)

@@ -17,20 +17,24 @@ from agent.database.object_changes import compare_objects
 from agent.database.sent_records import MAX_OBJECT_BYTES, OBJECT_TOO_LARGE, SentRecord, SentRecords
 from agent.database.wire import FORMAT, LoadPlan, SavedRecord
 from agent.files.objects.links import Target, pin_links
+from agent.images.history.stored_form import history_uid
+from agent.images.history.values import list_changed
 from agent.images.references.use_marks import build_change_traces
-from agent.images.rollback.points import build_point
+from agent.images.rollback.points import point_uid
+from agent.images.rollback.timeline import Timeline, build_first_version
 from agent.images.validation.change_warnings import RelatedObjects, warn_about_change
 from agent.records.change_checks import check_objects_size, object_size
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema, summarize_faults
-from agent.records.record_store import ABSENT, Put, split_into_commits
+from agent.records.record_store import ABSENT, Put, pack_into_commits
 
 VERSION = 1
 
 _MAX_ERRORS = 1000
 
 Schemas = Mapping[Kind, RecordSchema]
+Objects = Mapping[tuple[Kind, str], Record]
 Change = tuple[Record | None, Record]
 """An object before and after a load."""
 
@@ -57,11 +61,17 @@ def measure_objects(records: Iterable[Record]) -> int:
 
 
 def plan_load(
-    saved: SentRecords, present: Sequence[Record], schemas: Schemas, now: datetime, boot_url: str | None = None
+    saved: SentRecords,
+    present: Sequence[Record],
+    schemas: Schemas,
+    now: datetime,
+    boot_url: str | None = None,
+    marks: Sequence[Record] = (),
+    author: str | None = None,
 ) -> tuple[LoadPlan, list[list[Put]], list[Change]]:
     """Return the plan, the commits that perform it, and its changes.
 
-    Raises InvalidValue with all faults, and ContentTooLarge.
+    `marks` are the records of `Kind.RELEASE`. Raises InvalidValue with all faults, and ContentTooLarge.
     """
     if (saved.format, saved.version) != (FORMAT, VERSION):
         sent_format = f"{saved.format[:60]!r}"
@@ -86,9 +96,7 @@ def plan_load(
         put = build_put(schemas[new.kind], new.uid, new.body, old.revision if old else ABSENT)
         puts.append(replace(put, is_size_checked=True))
         if old:
-            image = before.get((Kind.IMAGE, str(old.body.get("image"))))
-            traces = (*build_change_traces(old, new.body, now), *build_point(old, new.body, image, now))
-            releases |= {put.uid: put for put in traces}
+            releases |= {put.uid: put for put in build_change_traces(old, new.body, now)}
     content = msgspec.json.encode([(put.kind, put.uid, put.expect, put.body) for put in puts], order="deterministic")
     plan = LoadPlan(
         hashlib.sha256(content).hexdigest()[:16],
@@ -101,12 +109,33 @@ def plan_load(
     # Renames come last, so that a load that fails halfway has broken no link.
     puts.sort(key=lambda put: put.expect != ABSENT and put.name != before[put.kind, put.uid].name)
     line, rings = _order_by_names(puts, present)
-    return plan, [*split_into_commits([*releases.values(), *line]), *rings], changes
+    versions = _build_versions(changes, before, after, marks, now, author)
+    # A version is in the commit of its boot configuration, so that a load that fails halfway records only what it did.
+    groups = [[put] for put in releases.values()] + [[put, *versions.pop((put.kind, put.uid), ())] for put in line]
+    return plan, [*pack_into_commits(groups), *rings, *pack_into_commits(versions.values())], changes
 
 
-def _read_load(
-    records: Sequence[SentRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
-) -> dict[tuple[Kind, str], Record]:
+def _build_versions(
+    changes: Sequence[Change], before: Objects, after: Objects, marks: Sequence[Record], now: datetime, by: str | None
+) -> dict[tuple[Kind, str], list[Put]]:
+    """Return the point and the history of each boot configuration that gets a new version."""
+    by_uid = {mark.uid: mark for mark in marks}
+    versions: dict[tuple[Kind, str], list[Put]] = {}
+    for old, new in changes:
+        if new.kind is not Kind.BOOTCONFIG:
+            continue
+        image = after.get((Kind.IMAGE, str(new.body.get("image"))))
+        point = by_uid.get(point_uid(new.uid))
+        if old is None:
+            versions[new.kind, new.uid] = [build_first_version(new.uid, new.body, image, point, now, by)]
+        elif list_changed(old.body, new.body):
+            old_image = before.get((Kind.IMAGE, str(old.body.get("image"))))
+            timeline = Timeline.of(old, old_image, by_uid.get(history_uid(old.uid)), point)
+            versions[new.kind, new.uid] = timeline.build_change(new.body, image, now, by)
+    return versions
+
+
+def _read_load(records: Sequence[SentRecord], before: Objects, schemas: Schemas) -> dict[tuple[Kind, str], Record]:
     """Return the objects of the document, and those whose links must follow. Makes every check of a load."""
     wanted = _read_objects(records, before, schemas)
     wanted |= _keep_links(before, wanted)
@@ -125,7 +154,7 @@ def _share_unchanged(record: Record, old: Record | None) -> Record:
 
 
 def _read_objects(
-    records: Sequence[SentRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
+    records: Sequence[SentRecord], before: Objects, schemas: Schemas
 ) -> dict[tuple[Kind, str], _EncodedObject]:
     objects: dict[tuple[Kind, str], _EncodedObject] = {}
     errors: list[FieldError] = []
@@ -161,7 +190,7 @@ def _resolve_links(saved: SavedRecord, old: Record | None, uids: Mapping[Target,
 
 
 def _keep_links(
-    before: Mapping[tuple[Kind, str], Record], wanted: Mapping[tuple[Kind, str], _EncodedObject]
+    before: Objects, wanted: Mapping[tuple[Kind, str], _EncodedObject]
 ) -> dict[tuple[Kind, str], _EncodedObject]:
     """Return the objects that link to a name that the load changes, with the uid in its place.
 
@@ -185,7 +214,7 @@ def _keep_links(
     return changed
 
 
-def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], schema: RecordSchema) -> _EncodedObject:
+def _read_object(saved: SavedRecord, before: Objects, schema: RecordSchema) -> _EncodedObject:
     """Validate an object as the API does. Unknown fields stay, because a newer agent may have written them."""
     if (old := before.get((schema.kind, saved.uid))) and old.body == saved.body:
         return _EncodedObject.of(old)

@@ -17,6 +17,7 @@ from agent.database.object_changes import read_objects
 from agent.database.sent_records import SentLoad, SentRecords, decode_load
 from agent.database.wire import FORMAT, LoadPlan, LoadResult, SavedRecord, SavedRecords
 from agent.files.missing_files import MissingFiles
+from agent.images.rollback.timeline_store import name_author
 from agent.images.validation.change_warnings import new_files, warn_about_file
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import OBJECT_KINDS, Kind
@@ -100,8 +101,9 @@ class RecordTransfer:
 
     async def _plan(self, saved: SentRecords) -> tuple[LoadPlan, list[list[Put]]]:
         present = await read_objects(self._store)
+        marks = await self._store.list_records(Kind.RELEASE)
         plan, commits, changes = await asyncio.to_thread(
-            plan_load, saved, present, self._schemas, self._clock.now(), self._boot_url()
+            plan_load, saved, present, self._schemas, self._clock.now(), self._boot_url(), marks, name_author()
         )
         return replace(plan, warnings=[*plan.warnings, *await self._warn_about_files(changes)]), commits
 

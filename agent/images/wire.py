@@ -11,6 +11,11 @@ from agent.files.wire import Caveats, RollbackNeed, UnaskedHead
 Source = Literal["agent", "platform"]
 ImageKey = str
 """The source and the uid, such as `agent/UID`. An image that was copied from the platform has the same uid in both."""
+ServedNames = dict[str, list[str]]
+"""For the uid of an image, the names of the boot configurations whose active set on one head has its file."""
+ImageObstacle = Literal["image-gone", "image-changed"]
+SERVED = "served"
+"""`field` of a boot configuration for which a head still serves an image that it no longer names."""
 
 
 class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
@@ -23,7 +28,7 @@ class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ImageUser(Struct, frozen=True):
-    """An object that uses an image. `field` is `image` or `cmdline` of a boot configuration, or `parent`."""
+    """An object that uses an image. `field` is `image`, `cmdline` or `served` of a boot configuration, or `parent`."""
 
     kind: str
     uid: str
@@ -94,7 +99,7 @@ class StoreUsage(Struct, frozen=True):
     """What uses the store's disk. The bytes of the five shares, `other` and `free` add up to `size`."""
 
     booted: Share
-    """The files of the boot configurations, and of the images and repositories that they name."""
+    """The files of the boot configurations, and of the images and repositories that they name or that heads serve."""
     unused_images: Share
     """The files that only unused images keep."""
     unused_files: Share
@@ -208,6 +213,29 @@ class Rollback(Struct, frozen=True):
     """If the kernel changes: the release of each of the two, by filename, where this head can read it."""
 
 
+class BootVersion(Struct, frozen=True, kw_only=True):
+    """A version in the history of a boot configuration."""
+
+    number: int | None
+    """Null for a version that no change has recorded, while the database cannot be written."""
+    at: str | None
+    by: str | None
+    """Like `at`, null after a restore and after a change by an older agent. Also null without `BootConfigsWrite`."""
+    current: bool
+    changed: list[str]
+    """The fields that differ from the version before. For the oldest one, all that are set."""
+    kernel: dict[str, Any] | None
+    initramfs: dict[str, Any] | None
+    image: str | None
+    image_name: str | None
+    cmdline: str | None
+    """Null for a former version without `BootConfigsWrite`."""
+    refused: str | None
+    """Why a head has refused it."""
+    obstacle: str | None
+    """`image-gone` or `image-changed`: the code with which a rollback to it fails."""
+
+
 class StatMeta(TypedDict):
     """`release` is what `uname -r` prints with a kernel, if the file's header has that."""
 
@@ -241,6 +269,8 @@ class FileInStore(Struct, frozen=True):
 FIND_IN_STORE = Endpoint("GET", "/head/files/stat", FileInStore | None)
 FIND_FILE = Endpoint("POST", "/head/files/find", bool, body=FileReference)
 ROLL_BACK = Endpoint("POST", "/bootconfig/{uid}/rollback", Rollback, meta=ChangeMeta)
+LIST_VERSIONS = Endpoint("GET", "/bootconfig/{uid}/history", list[BootVersion])
+LIST_SERVED = Endpoint("GET", "/head/images/served", ServedNames)
 LIST_USAGE = Endpoint("GET", "/images/usage", list[ImageUsage])
 LIST_UNUSED_IMAGES = Endpoint("GET", "/images/unused", list[ImageUsage], meta=UnusedImagesMeta)
 PRUNE = Endpoint("POST", "/images/prune", PruneResult, body=PruneRequest, is_cleanup=True)

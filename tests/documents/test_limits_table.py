@@ -29,6 +29,7 @@ from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.patient_peers import LONGEST_SEARCH
 from agent.heads.sole_files import MAX_SOLE_FILES
+from agent.images.history.stored_form import MAX_OLDER_BYTES, MAX_VERSIONS
 from agent.images.objects import schemas as object_schemas
 from agent.images.prune.pruned_records import MAX_PRUNES
 from agent.images.validation.file_fields import MAX_FILENAME_BYTES
@@ -120,6 +121,7 @@ LIMITS = {
     "files that `files unused` lists as kept": MAX_KEPT_LISTED,
     "copies that a head reports to the other heads": (inventory.MAX_FILES, inventory.MAX_NAME_BYTES),
     "files that only one head has, in one answer": MAX_SOLE_FILES,
+    "versions of one boot configuration": (MAX_VERSIONS, MAX_OLDER_BYTES),
     "runs of `images prune` on one head that can be undone": MAX_PRUNES,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,

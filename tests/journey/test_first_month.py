@@ -285,12 +285,14 @@ class Month:
         assert "/boot/compute/boot.ipxe" in she.types("access.log", two)
         assert "DHCPACK" in she.types("journalctl", two)
         she.types("images add compute-2")
-        for words, image in (("--image compute-2", "compute-2"), ("rollback", "compute")):
+        for words, image in (("--image compute-2", "compute-2"), ("rollback compute --wait", "compute")):
             she.types(words)
             assert {checksum(head, "/srv/boot/compute/image") for head in self.all} == {
                 checksum(one, f"{WORK}/{image}.squashfs")
             }
         assert "3 of 3" in she.types("cw-headctl bootconfigs")
+        assert "Version 3 (current)" in she.types("bootconfigs history")
+        assert "3 heads now serve compute" in she.types("--to 1")
 
     def services(self, page: Page) -> None:
         she = self.she

@@ -23,9 +23,11 @@ EXAMPLES = {
         "cw-headctl bootconfigs set compute --image compute-2 --wait",
         "cw-headctl bootconfigs set compute --cmdline 'ro console=ttyS0'",
     ],
+    "bootconfigs history": ["cw-headctl bootconfigs history compute"],
     "bootconfigs rollback": [
         "cw-headctl bootconfigs rollback compute --dry-run",
         "cw-headctl bootconfigs rollback compute --wait",
+        "cw-headctl bootconfigs rollback compute --to 3 --wait",
     ],
     "bootconfigs rm": ["cw-headctl bootconfigs rm compute"],
     "repos": ["cw-headctl repos", "cw-headctl repos add rocky --iso ./rocky.iso"],

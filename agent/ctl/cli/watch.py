@@ -22,7 +22,7 @@ WATCHABLE = frozenset(
         *("files", "files unused", "files references", "files missing", "files trash", "files usage"),
         *("database", "database check", "database backups"),
         *("images", "images ls", "bootconfigs", "bootconfigs ls", "repos", "repos ls"),
-        *("images show", "bootconfigs show", "repos show"),
+        *("images show", "bootconfigs show", "bootconfigs history", "repos show"),
     ]
 )
 """The commands that only read, and that end by themselves."""

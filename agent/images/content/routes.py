@@ -21,7 +21,7 @@ from agent.images.content.modification_dates import ModificationDates
 from agent.images.content.uploads import UploadService, UploadTarget
 from agent.images.objects.audits import describe_change, describe_creation, name_object
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
-from agent.images.validation.change_reporter import ChangeReporter
+from agent.images.validation.change_reporter import VERSION, ChangeReporter
 from agent.images.validation.file_fields import check_filename
 from agent.images.validation.registrations import RegistrationChecker
 from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints, StatMeta
@@ -266,7 +266,7 @@ def _routes_of_field(handlers: _FieldHandlers, schema: RecordSchema, permission:
     endpoints = ObjectEndpoints(schema.kind)
     field = handlers.field
     file = f"{what} of {schema.noun}"
-    target = f"the {field} of {name_object(schema)}"
+    target = f"the {field} of {name_object(schema)}{VERSION}"
     read = partial(Route, access=RouteAccess.TOKEN, permission=f"{permission}Read")
     write = partial(_make_write_route, schema, permission)
     return [

@@ -1,6 +1,6 @@
 """The words of audit lines that several routes of images, boot configurations and repositories share."""
 
-from agent.images.validation.change_reporter import CHANGES
+from agent.images.validation.change_reporter import CHANGES, VERSION
 from agent.records.record_schema import RecordSchema
 from agent.web.request.audit import Audit
 
@@ -13,7 +13,7 @@ def name_object(schema: RecordSchema) -> str:
 
 def describe_creation(schema: RecordSchema) -> Audit:
     """Return the words for a route that creates an object."""
-    return Audit("create", "created", name_object(schema))
+    return Audit("create", "created", f"{name_object(schema)}{VERSION}")
 
 
 def describe_change(schema: RecordSchema) -> Audit:

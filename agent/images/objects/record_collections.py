@@ -9,33 +9,32 @@ from agent.files.objects.links import LINK_FIELDS, pin_links
 from agent.files.references.roots.released_names import build_change_releases
 from agent.images.objects.schemas import SCHEMAS
 from agent.images.references.use_marks import build_change_traces
-from agent.images.rollback.points import build_point
+from agent.images.rollback.timeline_store import list_version_writes
 from agent.records.record import Kind, Record
-from agent.records.record_collection import RecordCollection, build_put, find_record
+from agent.records.record_collection import RecordCollection, build_put
 from agent.records.record_schema import Body
 from agent.records.record_store import Put, RecordStore
 
 
 def object_records(store: RecordStore, *, for_rollbacks: bool = False) -> Mapping[Kind, RecordCollection]:
     """Return the record collection of each kind of object. `for_rollbacks` marks each change as a rollback."""
-    related_writes = partial(_list_related_writes, store, is_rollback=for_rollbacks)
+    related_writes = partial(_list_related_writes, store)
+    version_writes = partial(list_version_writes, store, is_rollback=for_rollbacks)
     return {
-        schema.kind: RecordCollection(store, schema, implied=build_change_traces, related_writes=related_writes)
+        schema.kind: RecordCollection(
+            store,
+            schema,
+            implied=build_change_traces,
+            related_writes=related_writes,
+            trailing_writes=version_writes if schema.kind is Kind.BOOTCONFIG else None,
+        )
         for schema in SCHEMAS
     }
 
 
-async def _list_related_writes(store: RecordStore, before: Record, after: Body, *, is_rollback: bool) -> list[Put]:
-    """Return the writes that keep links valid after a rename, and the rollback point of a boot configuration."""
-    writes: list[Put] = []
-    if after.get("name") != before.name:
-        writes += await _pin_links_to(store, before)
-    image_key = before.body.get("image")
-    image = None
-    if isinstance(image_key, str):
-        image = await find_record(store, Kind.IMAGE, image_key)
-    writes += build_point(before, after, image, datetime.now(UTC), is_rollback=is_rollback)
-    return writes
+async def _list_related_writes(store: RecordStore, before: Record, after: Body) -> list[Put]:
+    """Return the writes that keep links valid after a rename."""
+    return await _pin_links_to(store, before) if after.get("name") != before.name else []
 
 
 async def _pin_links_to(store: RecordStore, renamed: Record) -> list[Put]:

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from agent.base.api.wire import steps_of
 from agent.base.text.advice import ctl, operands
 from agent.base.text.formatting import format_duration
-from agent.images.wire import ImageUsage, ImageUser, KeptImage
+from agent.images.wire import SERVED, ImageUsage, ImageUser, KeptImage
 from agent.records.record import Kind
 
 CHANGED = "has changed since the plan was made"
@@ -84,6 +84,8 @@ def use_reason(user: ImageUser) -> str:
     """Return why an image with this user stays."""
     if user.field == "parent":
         return f"is the parent of image {user.name or user.uid}"
+    if user.field == SERVED:
+        return f"is still served for boot configuration {user.name or user.uid}"
     if user.kind == Kind.BOOTCONFIG:
         return f"is booted by boot configuration {user.name or user.uid}"
     return f"has a URL that {user.kind} {user.name or user.uid} names"

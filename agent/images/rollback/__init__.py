@@ -1,1 +1,1 @@
-"""Rolls back the last change of a boot configuration."""
+"""Records and lists the versions of a boot configuration, and goes back to one."""

@@ -7,7 +7,8 @@ from contextlib import suppress
 from agent.base.errors import Unavailable
 from agent.files.objects.links import label
 from agent.files.wire import RollbackNeed
-from agent.images.rollback.points import RollbackPoint, compute_digest, list_former_files, parse_point, read_point
+from agent.images.history.values import compute_digest, list_changed
+from agent.images.rollback.points import RollbackPoint, list_former_files, parse_point, read_point
 from agent.records.record import Kind, Record
 from agent.records.record_store import RecordStore
 
@@ -84,7 +85,9 @@ def _index_by_image(releases: Iterable[Record]) -> dict[str, list[str]]:
 def _iter_needs(bootconfig: Record, point: RollbackPoint | None) -> Iterator[RollbackNeed]:
     if point is None or point.successor != compute_digest(bootconfig.body):
         return
-    for field, file in list_former_files(bootconfig.body, point).items():
+    if not list_changed(bootconfig.body, point.fields):
+        return
+    for field, file in list_former_files(bootconfig.body, point.fields, point.content).items():
         yield RollbackNeed(bootconfig.uid, label(bootconfig), field, filename=file["filename"])
     if image := point.fields["image"]:
         yield RollbackNeed(bootconfig.uid, label(bootconfig), "image", image=image)

@@ -12,65 +12,44 @@ import msgspec
 from msgspec import Struct
 
 from agent.files.references.roots.released_names import USE, ReleasedNames
+from agent.images.history.values import BOOT_FILE_FIELDS, list_changed
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body
 from agent.records.record_store import Put, RecordStore
 
-BOOT_FILE_FIELDS = ("kernel", "initramfs")
-BOOT_FIELDS = (*BOOT_FILE_FIELDS, "image", "cmdline")
-
 
 class RollbackPoint(Struct, frozen=True):
-    """What a boot configuration booted before its last change.
+    """The version that a plain rollback reaches: the last one before the present one that no head has refused.
 
-    `fields` has the former value of each of the `BOOT_FIELDS`, and `content` the file of the former image.
+    `fields` has the former value of each of the `BOOT_FIELDS`, and `content` the file of the former image. If there
+    is no such version, they are the present values.
     """
 
     fields: dict[str, Any]
     content: dict[str, Any] | None
     successor: str
-    """The digest of the values that replaced them. If they differ today, the last change has left no point."""
+    """The digest of the values that the last change has set. If they differ today, a later one has left no point."""
     is_rollback: bool = False
     """That change was a rollback."""
 
 
-def list_changed(before: Body, after: Body) -> list[str]:
-    """Return the fields that make a node boot something else."""
-    return [field for field in BOOT_FIELDS if _identify(before.get(field)) != _identify(after.get(field))]
-
-
-def list_former_files(body: Body, point: RollbackPoint) -> dict[str, Body]:
-    """Return the files that a rollback brings back to a boot configuration, by field."""
-    former = {**point.fields, "image": point.content}
-    changed = list_changed(body, point.fields)
+def list_former_files(body: Body, fields: Body, content: Body | None) -> dict[str, Body]:
+    """Return the files that a rollback to `fields` brings back, by field. `content` is that of their image."""
+    former = {**fields, "image": content}
+    changed = list_changed(body, fields)
     return {field: former[field] for field in (*BOOT_FILE_FIELDS, "image") if field in changed and former[field]}
 
 
-def compute_digest(body: Body) -> str:
-    """Return the `successor` for a boot configuration."""
-    values = [_identify(body.get(field)) for field in BOOT_FIELDS]
-    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()
-
-
-def _identify(value: Any) -> object:
-    """Return the part of a field's value that decides what a node boots. The size and the time of a file do not."""
-    if isinstance(value, dict):
-        return (value.get("filename"), value.get("chksum"))
-    return value or None
-
-
-def build_point(
-    before: Record, after: Body, image: Record | None, now: datetime, *, is_rollback: bool = False
-) -> list[Put]:
-    """Return the point for a change, if it needs one. `image` is the one that `before` names."""
-    if before.kind is not Kind.BOOTCONFIG or not list_changed(before.body, after):
-        return []
-    fields = {field: before.body.get(field) for field in BOOT_FIELDS}
-    content = image.body.get("content") if image else None
-    point = RollbackPoint(fields, content, compute_digest(after), is_rollback)
-    mark = ReleasedNames(now, USE, Kind.BOOTCONFIG, before.uid)
+def build_point(bootconfig: str, point: RollbackPoint, now: datetime) -> Put:
+    """Return the write of the point of the boot configuration with this uid."""
+    mark = ReleasedNames(now, USE, Kind.BOOTCONFIG, bootconfig)
     body = msgspec.to_builtins(mark) | {"rollback": msgspec.to_builtins(point)}
-    return [Put(Kind.RELEASE, point_uid(before.uid), body)]
+    return Put(Kind.RELEASE, point_uid(bootconfig), body)
+
+
+def move_point(record: Record, point: RollbackPoint) -> Put:
+    """Return the write that gives a stored point other values. It keeps the time of its change."""
+    return Put(record.kind, record.uid, record.body | {"rollback": msgspec.to_builtins(point)}, expect=record.revision)
 
 
 async def read_point(store: RecordStore, bootconfig: str) -> RollbackPoint | None:

@@ -1,25 +1,29 @@
-"""Gives a boot configuration the kernel, the initramfs, the image and the command line from before its last change."""
+"""Gives a boot configuration the kernel, the initramfs, the image and the command line of an earlier version."""
 
+import re
 from collections.abc import Mapping, Sequence
-from typing import Any
 
-from agent.base.checksums import parse_checksum
-from agent.base.errors import Conflict, Unavailable
-from agent.base.text.advice import Message, Text, ctl, operands
+from agent.base.errors import Conflict, InvalidValue, Unavailable
+from agent.base.text.advice import Command, Message, Text, ctl, operands
 from agent.files.file_log import FileEventCause
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
+from agent.images.history.stored_form import Version
+from agent.images.history.values import list_changed
 from agent.images.rollback.former_files import IN_STORE, FormerFileFinder
-from agent.images.rollback.points import RollbackPoint, compute_digest, list_changed, list_former_files, read_point
+from agent.images.rollback.points import RollbackPoint, list_former_files
+from agent.images.rollback.timeline import Target, Timeline, find_obstacle
+from agent.images.rollback.timeline_store import find_image, read_timeline, update_timeline
+from agent.images.rollback.version_list import hide_secrets, list_versions
 from agent.images.validation.change_reporter import ChangeReporter
-from agent.images.wire import FileReference, Rollback
-from agent.records.record import Kind, Record
-from agent.records.record_collection import RecordCollection, find_record
+from agent.images.wire import BootVersion, FileReference, Rollback
+from agent.records.record import Record
+from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body
 from agent.records.record_store import RecordStore
 from agent.web.request.context import RequestContext, Result
 
-_UNDOES_ROLLBACK = "the last change was a rollback too, and this one undoes it. Rollbacks go back only one step."
+_UNDOES_ROLLBACK = "the last change was a rollback too, and this one undoes it. To go further back, use --to."
 
 
 class RollbackService:
@@ -47,21 +51,21 @@ class RollbackService:
 
         Raises Conflict, and changes nothing, unless nodes can boot exactly what they booted before.
         """
+        number = _read_number(request)
         before = await self._bootconfigs.get_at_revision(request.path_param("uid"), request.if_match)
         request.audit_fields["object"] = before.uid
-        point = await self._read_point(before)
-        changed = list_changed(before.body, point.fields)
-        await self._check_image(before, point)
+        target, warnings = await self._choose(before, number)
+        changed = list_changed(before.body, target.fields)
+        await self._check_image(before, target)
         # Locate all files before any of them leaves the trash.
         slots: dict[str, str | None] = {}
-        for field, file in list_former_files(before.body, point).items():
+        for field, file in list_former_files(before.body, target.fields, target.content).items():
             slots[file["filename"]] = await self._locate(before, field, file)
         trashed = {filename: slot for filename, slot in slots.items() if slot}
-        former_values = {field: point.fields[field] for field in changed}
-        kernels = [before.body.get("kernel"), point.fields["kernel"]] if "kernel" in changed else []
+        former_values = {field: target.fields[field] for field in changed}
+        kernels = [before.body.get("kernel"), target.fields["kernel"]] if "kernel" in changed else []
         releases = await self._read_releases([kernel["filename"] for kernel in kernels if kernel], slots)
         result = Rollback(before.uid, label(before), former_values, list(trashed), releases)
-        warnings = [_UNDOES_ROLLBACK] if point.is_rollback else []
         if request.flag("dry_run"):
             return Result(result, revision=before.revision, meta={"warnings": warnings} if warnings else None)
 
@@ -74,8 +78,16 @@ class RollbackService:
             if kept:
                 raise _refuse(before, f"{filename} cannot leave the trash: {kept[0].reason}", "file-gone")
         after = await self._bootconfigs.patch(before.uid, result.fields, before.revision)
+        request.record_outcome(changed=bool(changed))
         meta = await self._reporter.describe(request, before, after, warnings)
         return Result(result, revision=after.revision, meta=meta)
+
+    async def list_versions(self, request: RequestContext) -> list[BootVersion]:
+        """Return the history of the boot configuration that the request names, as far as the caller may see it."""
+        bootconfig = await self._bootconfigs.get(request.path_param("uid"))
+        versions = await list_versions(self._store, bootconfig.uid)
+        claims = request.caller.claims
+        return hide_secrets(versions) if claims and "BootConfigsWrite" not in claims.permissions else versions
 
     async def _read_releases(self, kernels: Sequence[str], slots: Mapping[str, str | None]) -> dict[str, str]:
         if len(set(kernels)) < len(kernels):  # One name, whose file can only be one of the two kernels.
@@ -83,30 +95,27 @@ class RollbackService:
         releases = {name: await self._former.read_kernel_release(name, slots.get(name)) for name in kernels}
         return {name: release for name, release in releases.items() if release}
 
-    async def _read_point(self, bootconfig: Record) -> RollbackPoint:
+    async def _choose(self, bootconfig: Record, number: int | None) -> tuple[Target, list[str]]:
+        """Return the version with this number, or else where a plain rollback goes. Also returns the warnings."""
         if bootconfig.body.get("frozen"):
             unfreeze = ctl("bootconfigs", "set", "--no-frozen", *operands(label(bootconfig)))
             raise _refuse(bootconfig, Message(t"it is frozen. To allow changes: {unfreeze}"), "frozen")
-        point = await read_point(self._store, bootconfig.uid)
-        if point is None:
-            raise _refuse(bootconfig, "no change of its kernel, initramfs, image or cmdline is recorded", "no-rollback")
-        if point.successor != compute_digest(bootconfig.body):
-            reason = "its last change is not recorded. It came from a backup, or is older than the record of changes"
-            raise _refuse(bootconfig, reason, "no-rollback")
-        return point
+        # A dry run shows what a number means, so that must be stored.
+        read = read_timeline if number is None else update_timeline
+        timeline = await read(self._store, bootconfig.uid)
+        await self._bootconfigs.get_at_revision(bootconfig.uid, bootconfig.revision)
+        return _choose_previous(timeline) if number is None else _choose_by_number(timeline, number)
 
-    async def _check_image(self, bootconfig: Record, point: RollbackPoint) -> None:
+    async def _check_image(self, bootconfig: Record, target: Target) -> None:
         """Raise Conflict unless the former image exists with the content that it had."""
-        key = point.fields["image"]
-        if not key:
+        image = await find_image(self._store, target.fields)
+        obstacle = find_obstacle(target, image)
+        if obstacle is None:
             return
-        image = await find_record(self._store, Kind.IMAGE, key)
         if image is None:
-            raise _refuse(bootconfig, f"its former image {key} was deleted", "image-gone")
-        if not _is_same_content(point.content or {}, image.body.get("content") or {}):
-            former = point.content["filename"] if point.content else "none"
-            reason = f"image {label(image)} has other content by now. Its file was {former}"
-            raise _refuse(bootconfig, reason, "image-changed")
+            raise _refuse(bootconfig, f"its former image {target.fields['image']} was deleted", obstacle)
+        former = target.content["filename"] if target.content else "none"
+        raise _refuse(bootconfig, f"image {label(image)} has other content by now. Its file was {former}", obstacle)
 
     async def _locate(self, bootconfig: Record, field: str, reference: Body) -> str | None:
         """Return the slot of this head's trash from which a former file must come. None if it need not."""
@@ -126,14 +135,45 @@ class RollbackService:
         return None
 
 
-def _is_same_content(former: dict[str, Any], present: dict[str, Any]) -> bool:
-    """Compare two file references by checksum if possible, and otherwise by name and size."""
-    old = parse_checksum(former.get("chksum"))
-    new = parse_checksum(present.get("chksum"))
-    if old and new and old.algorithm == new.algorithm:
-        return old == new
-    known_sizes = {former.get("size"), present.get("size")} - {None}
-    return former.get("filename") == present.get("filename") and len(known_sizes) <= 1
+def _read_number(request: RequestContext) -> int | None:
+    """Return the version that `?to` names. Raises InvalidValue, also if it is empty, as from an unset variable."""
+    if "to" not in request.http.query:
+        return None
+    text = request.query_param("to")
+    if not re.fullmatch(r"[0-9]{1,18}", text):
+        raise InvalidValue(f"?to={text[:20]} must be the number of a version")
+    return int(text)
+
+
+def _choose_by_number(timeline: Timeline, number: int) -> tuple[Version, list[str]]:
+    version = timeline.find(number)
+    if version is None:
+        reason = Message(t"its history has no version {number}. See: {_history_command(timeline)}")
+        raise _refuse(timeline.bootconfig, reason, "no-rollback")
+    refusal = timeline.find_refusal(version)
+    return version, [f"a head has refused version {number}: {refusal.reason}."] if refusal else []
+
+
+def _choose_previous(timeline: Timeline) -> tuple[RollbackPoint, list[str]]:
+    bootconfig = timeline.bootconfig
+    if timeline.point_record is None and not timeline.earlier:
+        raise _refuse(bootconfig, "no change of its kernel, initramfs, image or cmdline is recorded", "no-rollback")
+    advice = Message(t"Choose a version with --to. To list them: {_history_command(timeline)}")
+    point = timeline.find_point()
+    if point is None:
+        reason = "its last change is not recorded. It came from a backup, or is older than the record of changes"
+        raise _refuse(bootconfig, Message(t"{reason}. {advice}"), "no-rollback")
+    if not list_changed(bootconfig.body, point.fields):
+        reason = "it has had no other values lately, except those that a head has refused"
+        raise _refuse(bootconfig, Message(t"{reason}. {advice}"), "no-rollback")
+    if passed := timeline.list_passed():
+        noun = "version" if len(passed) == 1 else "versions"
+        return point, [f"this passes over {noun} {', '.join(map(str, passed))}, which a head has refused."]
+    return point, [_UNDOES_ROLLBACK] if point.is_rollback else []
+
+
+def _history_command(timeline: Timeline) -> Command:
+    return ctl("bootconfigs", "history", *operands(label(timeline.bootconfig)))
 
 
 def _refuse(bootconfig: Record, reason: Text, code: str) -> Conflict:

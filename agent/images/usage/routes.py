@@ -2,11 +2,14 @@
 
 import asyncio
 
+from agent.images.usage.served_images import ServedImages
 from agent.images.usage.service import UsageService
 from agent.images.wire import (
+    LIST_SERVED,
     LIST_UNUSED_IMAGES,
     LIST_USAGE,
     ImageUsage,
+    ServedNames,
 )
 from agent.web.request.context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
@@ -28,6 +31,12 @@ async def list_unused_images(request: RequestContext, usage: UsageService) -> Re
     return Result(report.unused, meta={"images": len(report.unused), "bytes": freed, "prunable_bytes": prunable})
 
 
-def routes(usage: UsageService) -> list[Route]:
+@Route(LIST_SERVED, RouteAccess.OTHER_HEAD, has_transient_refusals=True)
+async def list_served_images(request: RequestContext, served: ServedImages) -> Result[ServedNames]:
+    """Tell another head which images this head's active boot sets have, by uid."""
+    return Result(await served.list_here())
+
+
+def routes(usage: UsageService, served: ServedImages) -> list[Route]:
     """Return the routes."""
-    return [list_usage.bind(usage), list_unused_images.bind(usage)]
+    return [list_usage.bind(usage), list_unused_images.bind(usage), list_served_images.bind(served)]

@@ -20,7 +20,7 @@ from agent.files.wire import UnaskedHead
 from agent.images.usage.image_files import UnusedImageFiles, find_files
 from agent.images.usage.unused_rules import content_of, key_of, source_of
 from agent.images.usage.watch import ImageSnapshot, ImageWatch
-from agent.images.wire import ImageUsage
+from agent.images.wire import ImageKey, ImageUsage, ImageUser
 from agent.records.record import Kind, Record
 
 
@@ -60,6 +60,10 @@ class UsageService:
     def downloaded(self) -> Set[str]:
         """The uids of the images whose ages do not show their last download yet."""
         return self._watch.downloaded
+
+    async def list_served_here(self, objects: Sequence[StoredObject]) -> dict[ImageKey, list[ImageUser]]:
+        """Return which of the images among these objects this head serves instead of others."""
+        return await self._watch.list_served_here(objects)
 
     async def report(self, *, refresh_peers: bool = False) -> ImageUsageReport:
         """Scan the store, and describe all images. With `refresh_peers`, the other heads scan theirs first."""

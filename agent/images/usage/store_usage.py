@@ -44,9 +44,9 @@ class StoreUsageMeter:
         """
         result = result or await self._files.find_unused()
         search = result.references
-        _, _, removable = await self._usage.find_unused(search)
+        snapshot, _, removable = await self._usage.find_unused(search)
         started = self._clock.monotonic()
-        booted_files = await asyncio.to_thread(find_booted_files, search)
+        booted_files = await asyncio.to_thread(find_booted_files, search, snapshot.served)
         other_files = (filename for filename in search.list_files() if filename not in booted_files)
         booted_bytes, other_bytes = await self._files.space.count(booted_files, other_files)
         booted = Share(len(booted_files), booted_bytes)

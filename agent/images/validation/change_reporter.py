@@ -12,6 +12,8 @@ from agent.base.text.advice import Message
 from agent.config import LiveConfig
 from agent.files.objects.links import iter_links, label
 from agent.files.unused.file_service import FileService
+from agent.images.history.stored_form import history_uid, parse_history
+from agent.images.history.values import list_changed
 from agent.images.references.links import iter_image_links
 from agent.images.validation.change_warnings import (
     RelatedObjects,
@@ -25,7 +27,9 @@ from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.web.request.context import RequestContext
 
-CHANGES = "<: {fields:all}><; the image was {old_image}, and is now {new_image}>"
+VERSION = "<; it is version {boot_version}>"
+"""The template with which an audit line names the version that a boot configuration has got."""
+CHANGES = "<: {fields:all}><; the image was {old_image}, and is now {new_image}>" + VERSION
 """The template with which an audit line says what has changed in an object."""
 
 
@@ -54,6 +58,8 @@ class ChangeReporter:
         if before and after and before.body.get("image") != after.body.get("image"):
             request.audit_fields["old_image"] = await self._name_image(before)
             request.audit_fields["new_image"] = await self._name_image(after)
+        if after and after.kind is Kind.BOOTCONFIG and (before is None or list_changed(before.body, after.body)):
+            request.audit_fields["boot_version"] = await self._find_version(after)
         warnings = list(earlier_warnings)
         try:
             related = await self._read_related(before, after)
@@ -79,6 +85,15 @@ class ChangeReporter:
         if not warnings:
             return None
         return {"warnings": warnings}
+
+    async def _find_version(self, bootconfig: Record) -> int | None:
+        """Return the number of the version that a change has made. Another change may have followed already."""
+        with suppress(Unavailable):
+            stored = await self._objects[bootconfig.kind].store.get(Kind.RELEASE, history_uid(bootconfig.uid))
+            for version in reversed(parse_history(stored).versions):
+                if not list_changed(version.fields, bootconfig.body):
+                    return version.number
+        return None
 
     async def _name_image(self, bootconfig: Record) -> str:
         """Return the name of the image of a boot configuration, or its uid if the name is not known."""

@@ -248,7 +248,7 @@ async def test_the_audit_line_has_the_old_and_the_new_image(site: ImageSite) -> 
     changes = [line for line in lines if line.get("changed")]
     sentences = [format_message("", [line["wording"].template], sanitize_facts(line)) for line in changes]
     assert [sentence.partition(" boot: ")[2] for sentence in sentences] == [
-        "image, kernel; the image was none, and is now old",
-        "image; the image was old, and is now new",
-        "cmdline",
+        "image, kernel; the image was none, and is now old; it is version 3",
+        "image; the image was old, and is now new; it is version 4",
+        "cmdline; it is version 5",
     ]

@@ -1,6 +1,6 @@
 """A local head for tests of unused images: its clock moves only with the test, and none of its loops runs."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +16,7 @@ from agent.images.references.boot_marks import build_boot_mark
 from agent.images.usage.watch import ImageWatch
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
-from tests.support.agents.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead, Work
 from tests.support.agents.local_platform import local_platform
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.platform_server import from_objects
@@ -34,8 +34,10 @@ _STOCK = {
 class ImageSite(LocalHead):
     """A file is unused as soon as nothing names it."""
 
-    def __init__(self, directory: Path, number: int, records: RecordStore | None, stack: AsyncExitStack) -> None:
-        super().__init__(directory, number, clock=StillClock(), records=records)
+    def __init__(
+        self, directory: Path, number: int, records: RecordStore | None, stack: AsyncExitStack, settings: str = ""
+    ) -> None:
+        super().__init__(directory, number, settings, clock=StillClock(), records=records)
         self.set("files", min_age=0.0)
         self.live.mode = replace(self.live.mode, trusts_every_filesystem=True)
         self.is_platform_away = False
@@ -51,8 +53,12 @@ class ImageSite(LocalHead):
         """Stop the agent, and start it."""
         await self.stop()
         await self._run.enter_async_context(self.built())
-        await self._run.enter_async_context(self.serving(tasks=()))
+        await self._run.enter_async_context(self.serving(tasks=self.list_tasks()))
         self.objects = object_records(self.records)
+
+    def list_tasks(self) -> Sequence[Work]:
+        """Return the tasks of the built agent that are to run."""
+        return ()
 
     @property
     def files(self) -> FileService:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from agent.base.text.advice import Message, Part, Text, ctl, head, moment
 from agent.base.text.formatting import format_bytes
-from agent.boot.wire import SetHeads
+from agent.boot.wire import ServedImage, SetHeads
 from agent.copies.platform_commands import help_command
 from agent.ctl.commands.objects.records import ObjectKind, RecordedFile
 
@@ -34,6 +34,11 @@ def format_in_force(boot_set: SetHeads | None) -> str | None:
     return f"{serving} of {serving + len(boot_set.behind)}"
 
 
+def format_served_image(image: ServedImage) -> str:
+    """Return the name of an image that nodes get, or its file if no image has that."""
+    return image.name or f"the file {image.filename}"
+
+
 def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
     """Return a sentence for each head on which one of the sets is not known to be active."""
     return [_describe_head(boot_set, uid) for boot_set in sets for uid in boot_set.behind]
@@ -42,6 +47,8 @@ def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
 def _describe_head(boot_set: SetHeads, uid: str) -> Message:
     subject = head(uid, "Head ")
     reason = boot_set.behind[uid]
+    if other := boot_set.other_images.get(uid):
+        reason += f". Its nodes get {'image ' if other.name else ''}{format_served_image(other)}"
     if uid in boot_set.awaiting:  # It may serve the current set, and only have to verify it again.
         return Message(t"{subject} is waiting for the files of {boot_set.name}: {reason}.")
     return Message(t"{subject} does not serve the current version of {boot_set.name}: {reason}.")

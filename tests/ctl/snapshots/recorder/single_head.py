@@ -72,6 +72,8 @@ async def _add_objects(record: Recorder) -> None:
         "bootconfigs set node --image gpu --cmdline 'ro console=ttyS0'",
         "bootconfigs rollback node --dry-run",
         "bootconfigs rollback node --wait",
+        "bootconfigs rollback node --to 2 --dry-run",
+        "bootconfigs history node",
         "repos add rocky --iso rocky.iso",
         "repos add epel --url https://a.example/9,https://b.example/9 --disable",
         "repos add epel --url https://c.example/9",

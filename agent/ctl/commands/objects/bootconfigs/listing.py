@@ -10,6 +10,7 @@ from agent.ctl.commands.objects.formats import (
     describe_without_directory,
     format_in_force,
     format_list_footer,
+    format_served_image,
     format_size,
 )
 from agent.ctl.commands.objects.local_copies import LocalCopies
@@ -71,6 +72,11 @@ def _make_row(bootconfig: BootconfigSummary, listed: BootconfigList) -> list[str
     image = None
     if bootconfig.image:
         image = listed.image_names.get(bootconfig.image, f"{bootconfig.image} (deleted)")
+    boot_set = listed.boot_sets.get(bootconfig.uid)
+    if boot_set and boot_set.other_images:
+        served = ", ".join(sorted(set(map(format_served_image, boot_set.other_images.values()))))
+        nodes = "some nodes" if boot_set.in_force else "nodes"
+        image = f"{image or '-'} ({nodes} get {served})"
     row = [
         bootconfig.name,
         image,
@@ -80,5 +86,5 @@ def _make_row(bootconfig: BootconfigSummary, listed: BootconfigList) -> list[str
         bootconfig.cmdline or None,
     ]
     if listed.boot_sets:
-        row.append(format_in_force(listed.boot_sets.get(bootconfig.uid)))
+        row.append(format_in_force(boot_set))
     return row

@@ -38,12 +38,12 @@ class BootconfigRollback(Struct, frozen=True, kw_only=True):
 
 
 def roll_back(arguments: Arguments) -> Result[BootconfigRollback]:
-    """Restore what a boot configuration booted before its last change."""
+    """Restore what a boot configuration booted before its last change, or in the version of --to."""
     agent = arguments.agent
     doing = f"roll back boot configuration {arguments.name}"
     before = get_object(agent, BOOTCONFIG, arguments.name, doing)
     image_names = list_names(agent, IMAGE)
-    endpoint = ROLL_BACK.at(before.uid).query(dry_run=arguments.dry_run)
+    endpoint = ROLL_BACK.at(before.uid).query(dry_run=arguments.dry_run, to=arguments.to)
     reply = request(agent, endpoint, doing=doing, if_match=before.etag)
     answer = reply.data
     rollback = BootconfigRollback(
@@ -65,12 +65,15 @@ def roll_back(arguments: Arguments) -> Result[BootconfigRollback]:
 def _to_result(rollback: BootconfigRollback) -> Result[BootconfigRollback]:
     warnings = [*rollback.warnings, *describe_mislabelled(rollback.rollout.boot_sets if rollback.rollout else ())]
     fields = {**rollback.after.fields, "restored": rollback.restored, "warnings": list(map(str, warnings))}
-    return Result(rollback, bootconfig_rollback, json=fields, changed=not rollback.is_dry_run)
+    changed = bool(rollback.changed_fields) and not rollback.is_dry_run
+    return Result(rollback, bootconfig_rollback, json=fields, changed=changed)
 
 
 def bootconfig_rollback(rollback: BootconfigRollback) -> Iterator[Block]:
     """Render each field that a rollback changes, with both of its values."""
-    if rollback.is_dry_run:
+    if not rollback.changed_fields:
+        yield f"Nothing changed: {rollback.before.label} has these values already."
+    elif rollback.is_dry_run:
         yield f"This rolls back {rollback.before.label}:"
     else:
         yield f"Rolled back {rollback.before.label}:"

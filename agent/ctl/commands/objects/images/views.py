@@ -14,7 +14,7 @@ from agent.ctl.commands.shared.rollback_needs import format_rollback_needs
 from agent.ctl.commands.shared.unasked_heads import NO_REMOVAL_WITHOUT_QUORUM, format_unasked
 from agent.ctl.display.blocks import Block, Prose, Table, age
 from agent.ctl.display.formats import format_count
-from agent.images.wire import Fields, ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
+from agent.images.wire import SERVED, Fields, ImageUsage, ImageUser, KeptImage, PruneResult, UndoResult
 
 
 class ListedImage(Struct, frozen=True):
@@ -110,6 +110,8 @@ def _format_user(user: ImageUser) -> str:
     name = user.name or user.uid
     if user.kind == "image":
         return f"{name} (child)"
+    if user.field == SERVED:
+        return f"{name} (still served)"
     return name
 
 

@@ -1,0 +1,1 @@
+"""What a version of a boot configuration is, and how its history is stored."""
