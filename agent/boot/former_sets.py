@@ -45,8 +45,8 @@ class FormerSets:
             async with asyncio.timeout(_TIMEOUT):
                 images = await self._store.list_records(Kind.IMAGE)
                 bootconfigs = await self._store.list_records(Kind.BOOTCONFIG)
-                by_file = await self._served.index_by_file(images)
-                return _compare(bootconfigs, images, await self._served.list_active(), by_file)
+                active = await self._served.list_active()
+                return _compare(bootconfigs, images, active, await self._served.index_by_file(images, active))
         return {}
 
     async def find_way_back(self, refused: SetState, other: OtherImage | None) -> Command | None:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from agent.base.errors import Unavailable
 from agent.files.objects.links import StoredObject
 from agent.files.references.service import References
-from agent.images.usage.unused_rules import content_of, key_of
+from agent.images.usage.unused_rules import key_of
 from agent.images.wire import LIST_SERVED, SERVED, ImageKey, ImageUser, ServedNames
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.peers.typed_requests import ask
@@ -51,10 +51,11 @@ class ServedImages:
         """See `ListActive`. Raises Unavailable."""
         return await self._list_active() if self._list_active else {}
 
-    async def index_by_file(self, images: Sequence[Record]) -> dict[str, list[Record]]:
-        """Return the images by their file, with links resolved as in a boot set. Raises Unavailable."""
-        contents = await asyncio.to_thread(lambda: [(image, name) for image in images for name in content_of(image)])
-        targets = await self._references.stat_targets(name for _, name in contents)
+    async def index_by_file(self, images: Sequence[Record], active: Mapping[str, str]) -> dict[str, list[Record]]:
+        """Return the images by their file, with links resolved as in the `active` sets. Raises Unavailable."""
+        contents = [(image, content["filename"]) for image in images if (content := image.body.get("content"))]
+        resolved = set(active.values())  # These are no links, so most images need no look at the disk.
+        targets = await self._references.stat_targets(name for _, name in contents if name not in resolved)
         by_file: dict[str, list[Record]] = {}
         for image, name in contents:
             by_file.setdefault(targets[name].filename if name in targets else name, []).append(image)
@@ -68,7 +69,9 @@ class ServedImages:
         active = await self.list_active()
         if not active:
             return {}
-        by_file = await self.index_by_file(await self._store.list_records(Kind.IMAGE) if images is None else images)
+        if images is None:
+            images = await self._store.list_records(Kind.IMAGE)
+        by_file = await self.index_by_file(images, active)
         served: ServedNames = {}
         for name, filename in sorted(active.items()):
             for image in by_file.get(filename, ()):
