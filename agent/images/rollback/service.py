@@ -109,13 +109,13 @@ class RollbackService:
     async def _check_image(self, bootconfig: Record, target: Target) -> None:
         """Raise Conflict unless the former image exists with the content that it had."""
         image = await find_image(self._store, target.fields)
-        obstacle = find_obstacle(target, image)
-        if obstacle is None:
+        if find_obstacle(target, image) is None:
             return
         if image is None:
-            raise _refuse(bootconfig, f"its former image {target.fields['image']} was deleted", obstacle)
+            raise _refuse(bootconfig, f"its former image {target.fields['image']} was deleted", "image-gone")
         former = target.content["filename"] if target.content else "none"
-        raise _refuse(bootconfig, f"image {label(image)} has other content by now. Its file was {former}", obstacle)
+        reason = f"image {label(image)} has other content by now. Its file was {former}"
+        raise _refuse(bootconfig, reason, "image-changed")
 
     async def _locate(self, bootconfig: Record, field: str, reference: Body) -> str | None:
         """Return the slot of this head's trash from which a former file must come. None if it need not."""

@@ -14,7 +14,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
-TIMEOUT = 0.6
+TIMEOUT = 0.5
 """Seconds for another head's answer. `cw-headctl images` then waits for that head's list of files, too."""
 _VERSION_WITHOUT_ROUTE = "0.17.0"
 """A head of this version cannot tell, and would log each request as a warning."""
