@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.release, pytest.mark.rare, pytest.mark.booted]
 
 FIGURE_COUNTS = {
     "backlog": 5,
-    "bodies": 44,
+    "bodies": 48,
     "boot": 1,
     "cluster": 19,
     "copy": 5,

@@ -10,9 +10,12 @@ import msgspec
 from agent.base.state_file import PersistentState, StateSaver, read_or_empty
 from agent.files.clock_jumps import MAX_CLOCK_DRIFT
 from agent.files.file_store import FileStore
+from agent.files.search_pace import SCAN_INTERVAL
 from agent.files.trash.expiry import ClockReading, Downtime
 
 STATE_FILE = "downtimes.json"
+_MIN_DOWNTIME = SCAN_INTERVAL + MAX_CLOCK_DRIFT
+"""Seconds. The marker of a running agent can be this old."""
 
 
 class _Stored(msgspec.Struct):
@@ -67,4 +70,4 @@ class Downtimes:
         if last_run is None:
             return []
         now = await self._store.filesystem_time()
-        return [Downtime(last_run, now)] if abs(now - last_run) > MAX_CLOCK_DRIFT * 1e9 else []
+        return [Downtime(last_run, now)] if abs(now - last_run) > _MIN_DOWNTIME * 1e9 else []

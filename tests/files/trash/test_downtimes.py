@@ -56,6 +56,13 @@ async def test_the_trash_is_not_overdue_before_its_first_run_after_a_downtime():
     assert (await head.examine("trash")).level is Level.OK
 
 
+async def test_a_restart_before_the_next_run_is_no_downtime():
+    """Otherwise an agent that restarts every few minutes would never report that its trash is overdue."""
+    head = await start()
+    await stop_for(head, 540)
+    await check_expires_in(head, WEEK - DAY - 540)
+
+
 async def test_a_downtime_before_the_removal_postpones_nothing_and_is_forgotten():
     head = Head()
     await head.run(0)
