@@ -111,7 +111,7 @@ async def reach_limits(agent: Daemon, peer: Daemon) -> None:
     permissions = {"permissions": ["HeadsRead", "ImagesWrite"], "lifespan": "1h"}
     token = (await agent.data("POST", "/head/token", permissions))["token"]
     plain, large, of_head = unverified_context(), unverified_context(), unverified_context()
-    large.set_alpn_protocols(["x" * 99] * 150)
+    large.set_alpn_protocols(["x" * 99] * 135)
     of_head.load_cert_chain(next((peer.directory / "state").rglob("head.pem")))
     header, unread = MAX_BYTES_AHEAD - 4000, request("/openapi.json") * 30
     upload = f"POST /images HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Length: {2**20}\r\n\r\n"

@@ -9,7 +9,7 @@ from tests.demo import samples
 from tests.demo.make_run import assert_shows_all_jobs, try_make_demo, try_make_run
 from tests.support.agents.dev_agent import READ_ALL
 from tests.support.heads import Head, Heads
-from tests.support.heads.layers import CHECKOUT
+from tests.support.heads.layers import BUILDERS_PYTHON, CHECKOUT
 
 pytestmark = pytest.mark.release
 
@@ -31,7 +31,7 @@ TRACES = (
 def machine() -> Iterator[Head]:
     """A machine that systemd runs and that has never had an agent."""
     with Heads(installed=False) as heads:
-        yield heads.boot("machine", shared=[CHECKOUT])
+        yield heads.boot("machine", shared=[CHECKOUT, BUILDERS_PYTHON])
 
 
 def test_the_demo_shows_everything_on_booted_heads() -> None:
