@@ -48,6 +48,8 @@ class SetState(Struct, frozen=True):
     plan: Plan
     problem: BootProblem | None = None
     condition: SetCondition = SetCondition.WHOLE
+    active_files: Mapping[str, str] = {}
+    """With a problem: the file of each part that nodes get instead, relative to the store."""
 
 
 class Update(Struct, frozen=True):
@@ -135,7 +137,9 @@ class BootDirectory:
                         condition = self._judge_files(listing.sets[set_id].values(), faults, store)
                     else:
                         condition = SetCondition.ABSENT if set_id is None else SetCondition.FAULTY
-                    states.append(SetState(plan, targets, condition))
+                    served = listing.find_active(plan.name).items()
+                    files = {part: path.removeprefix(f"{store}/") for part, path in served}
+                    states.append(SetState(plan, targets, condition, files))
                     continue
                 set_id, script = render_set(plan.name, plan.cmdline, targets, url)
                 if set_id not in intact or listing.links.get(plan.name) != set_id:

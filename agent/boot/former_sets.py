@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 
 from msgspec import Struct
@@ -10,8 +11,10 @@ from msgspec import Struct
 from agent.base.errors import NotFound, Unavailable
 from agent.base.text.advice import Command, ctl, operands
 from agent.boot.directory import SetState
+from agent.boot.layout import PARTS
 from agent.boot.wire import ServedImage
 from agent.files.objects.links import label
+from agent.files.references.service import References
 from agent.images.history.stored_form import Version
 from agent.images.history.values import list_changed
 from agent.images.rollback.timeline import Target, Timeline, find_obstacle
@@ -34,8 +37,9 @@ class OtherImage(Struct, frozen=True):
 class FormerSets:
     """Explains this head's active sets by the records. What cannot be read is left out."""
 
-    def __init__(self, store: RecordStore, served: ServedImages, root: Path) -> None:
+    def __init__(self, store: RecordStore, served: ServedImages, references: References, root: Path) -> None:
         self._store = store
+        self._references = references
         self._served = served
         self._root = root
 
@@ -50,16 +54,43 @@ class FormerSets:
         return {}
 
     async def find_way_back(self, refused: SetState, other: OtherImage | None) -> Command | None:
-        """Return the command that undoes the cause of a refusal. None if the records show that none would work."""
+        """Return the command that undoes the cause of a refusal. None unless one is known to work."""
         with suppress(NotFound, Unavailable):
             timeline = await read_timeline(self._store, refused.plan.uid)
-            source = _find_source(timeline, other.served) if other else None
-            if other and other.asked and (source is None or source.fields["image"] == other.asked.uid):
-                # No rollback undoes the replacement of an image's content.
-                is_cause = refused.problem is not None and refused.problem.part == "image"
-                return self._restore_content(other.asked, other.served) if is_cause else None
-            return await self._roll_back(timeline, source)
+            if rollback := await self._find_rollback(timeline, refused.active_files):
+                return rollback
+            if other and other.asked and refused.problem and refused.problem.part == "image":
+                if _was_content_replaced(timeline, other.served):  # No rollback undoes that.
+                    return self._restore_content(other.asked, other.served)
+                return _set_image(timeline.bootconfig, other.served)
         return None
+
+    async def _find_rollback(self, timeline: Timeline, active_files: Mapping[str, str]) -> Command | None:
+        """Go to the version that nodes get. Without an active set, any will do whose files this head has."""
+        if timeline.bootconfig.body.get("frozen"):
+            return None
+        candidates: list[Target] = [*filter(None, [timeline.find_point()]), *timeline.earlier]
+        for target in candidates:
+            if timeline.find_refusal(target) or not list_changed(timeline.bootconfig.body, target.fields):
+                continue
+            files = await self._locate_files(target)
+            if files and files == (active_files or files):
+                options = ("--to", str(target.number)) if isinstance(target, Version) else ()
+                return ctl("bootconfigs", "rollback", *options, *operands(label(timeline.bootconfig)))
+        return None
+
+    async def _locate_files(self, target: Target) -> dict[str, str] | None:
+        """Return the file of each part after a rollback, with links resolved. None if this head would lack one."""
+        image = await find_image(self._store, target.fields)
+        content = image.body.get("content") if image else None
+        if find_obstacle(target, image) or (image and not content):
+            return None
+        references = {**target.fields, "image": content}
+        names = {part: references[part]["filename"] for part in PARTS if references[part]}
+        found = await self._references.stat_targets(names.values())
+        return (
+            {part: found[name].filename for part, name in names.items()} if found.keys() >= {*names.values()} else None
+        )
 
     def _restore_content(self, image: Record, served: ServedImage) -> Command | None:
         if image.body.get("frozen"):
@@ -67,20 +98,23 @@ class FormerSets:
         name = image.uid if label(image).startswith("-") else label(image)
         return ctl("images", "set", name, "--content", self._root / served.filename)
 
-    async def _roll_back(self, timeline: Timeline, source: Target | None) -> Command | None:
-        if timeline.bootconfig.body.get("frozen"):
-            return None
-        name = operands(label(timeline.bootconfig))
-        if (point := timeline.find_point()) and await self._is_reachable(timeline, point):
-            return ctl("bootconfigs", "rollback", *name)
-        if isinstance(source, Version) and await self._is_reachable(timeline, source):
-            return ctl("bootconfigs", "rollback", "--to", str(source.number), *name)
-        return None
 
-    async def _is_reachable(self, timeline: Timeline, target: Target) -> bool:
-        if not list_changed(timeline.bootconfig.body, target.fields):
-            return False
-        return find_obstacle(target, await find_image(self._store, target.fields)) is None
+def _was_content_replaced(timeline: Timeline, served: ServedImage) -> bool:
+    """Return whether the served file was that of the present image. Other boot configurations may use that image."""
+    image = timeline.present.fields["image"]
+    others = [version for version in timeline.earlier if version.fields["image"] != image]
+    if any((version.content or {}).get("filename") == served.filename for version in others):
+        return False
+    with_image = takewhile(lambda version: version.fields["image"] == image, reversed(timeline.history.versions))
+    # A history that begins after the replacement, as after an upgrade, cannot show it.
+    return any(version.has_new_content for version in with_image) or not (others or served.uid)
+
+
+def _set_image(bootconfig: Record, served: ServedImage) -> Command | None:
+    if served.uid is None or bootconfig.body.get("frozen"):
+        return None
+    image = served.name if served.name and not served.name.startswith("-") else served.uid
+    return ctl("bootconfigs", "set", "--image", image, *operands(label(bootconfig)))
 
 
 def _compare(
@@ -97,14 +131,3 @@ def _compare(
             served = ServedImage(filename, owner.uid, owner.name) if owner else ServedImage(filename)
             others[bootconfig.uid] = OtherImage(served, asked)
     return others
-
-
-def _find_source(timeline: Timeline, served: ServedImage) -> Target | None:
-    """Return the last version that had the served file and was not refused, as far as the history tells."""
-    candidates: list[Target] = [*timeline.earlier, *filter(None, [timeline.find_point()])]
-    for version in candidates:
-        has_file = (version.content or {}).get("filename") == served.filename
-        has_image = served.uid is not None and version.fields["image"] == served.uid
-        if (has_file or has_image) and not timeline.find_refusal(version):
-            return version
-    return None

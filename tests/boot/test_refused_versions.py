@@ -115,6 +115,16 @@ async def test_a_former_version_whose_image_has_new_content_is_listed_as_changed
     await site.change(image="week3")
     await site.replace_content("torn", "whole.img")
     assert (await site.list_history("refused", "obstacle"))[1] == (None, "image-changed")
+    assert (await refusal(site))["code"] == "image-changed"
+
+
+async def test_a_repair_of_the_image_lets_no_rollback_of_the_cmdline_go_to_an_older_image(site):
+    await site.change(image="week3")
+    await site.replace_content("week3", "half.img", is_torn=True)
+    await site.change(cmdline="quiet")
+    await site.replace_content("week3", "whole.img")
+    assert (await refusal(site))["code"] == "image-changed"
+    assert await read_point_image(site) == "week3"
 
 
 async def test_no_idle_round_and_no_restart_writes_the_history(site, records):

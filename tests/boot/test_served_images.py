@@ -5,16 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from agent.images.history.stored_form import history_uid
 from agent.images.usage.served_images import ServedImages
 from agent.images.wire import LIST_NEEDED
 from agent.peers.typed_requests import ask
 from agent.records.record import Kind
-from agent.records.record_store import Put
+from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.support.agents.boot_site import COMPUTE, boot_sites
+from tests.support.agents.boot_site import COMPUTE, KERNEL, boot_sites
 from tests.support.fakes.interleaved_store import records
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.fakes.peers import MemoryPeers, answers
+from tests.support.older_head import change_as_0_17_0
 
 __all__ = ["records"]
 
@@ -135,6 +137,36 @@ async def test_after_the_content_was_replaced_the_finding_sets_the_served_file(s
 )
 async def test_the_finding_has_no_command_that_would_fail_or_overwrite_another_image(site, method, path, body):
     await site.data(method, path, body)
+    assert (await find_finding(site)).command is None
+
+
+@pytest.mark.parametrize("skipped", [{"kernel": {"filename": "typo"}}, {"image": "empty"}])
+async def test_the_finding_goes_to_the_served_version_past_one_that_was_never_served(site, skipped):
+    await site.data("POST", "/images", {"name": "empty"})
+    await site.change(image="week1")
+    await site.change(**skipped)
+    await site.change(image="torn", kernel=KERNEL)
+    assert (await find_finding(site)).command.endswith("bootconfigs rollback --to 3 compute")
+
+
+async def test_without_an_active_set_the_finding_goes_to_a_version_whose_files_exist(site):
+    (site.boot / "compute").unlink()
+    assert (await find_finding(site)).command.endswith("bootconfigs rollback compute")
+    (site.store / "week1.img").unlink()
+    assert (await find_finding(site)).command is None
+
+
+async def test_without_the_served_version_the_finding_sets_the_served_image(site):
+    uid = (await site.objects[Kind.BOOTCONFIG].get("compute")).uid
+    await site.records.commit(Delete(Kind.RELEASE, history_uid(uid)))
+    await change_as_0_17_0(site.records, "compute", cmdline="quiet")
+    assert (await find_finding(site)).command.endswith("bootconfigs set --image week1 compute")
+
+
+async def test_the_finding_gives_no_image_the_former_file_of_another(site):
+    await site.change(image="week1")
+    await site.replace_content("week1", "half.img", is_torn=True)
+    await site.change(image="torn")
     assert (await find_finding(site)).command is None
 
 

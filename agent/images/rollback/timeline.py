@@ -34,6 +34,8 @@ class Timeline(Struct, frozen=True):
     history: History
     history_record: Record | None
     point_record: Record | None
+    repaired: Sequence[Version] = ()
+    """The earlier versions that were refused, and whose image has had new content since. That ends a refusal."""
 
     @classmethod
     def of(cls, bootconfig: Record, image: Record | None, history: Record | None, point: Record | None) -> Self:
@@ -64,6 +66,8 @@ class Timeline(Struct, frozen=True):
 
     def find_refusal(self, version: Target) -> Refusal | None:
         """Return why a head has refused these values."""
+        if any((one.fields, one.content) == (version.fields, version.content) for one in self.repaired):
+            return None
         digest = compute_set_digest(version.fields, version.content)
         return next((refusal for refusal in self.history.refusals if refusal.set_digest == digest), None)
 
@@ -75,11 +79,12 @@ class Timeline(Struct, frozen=True):
         """Return where a plain rollback goes. None if the last change has left no point.
 
         The stored point names a refused version if a head of 0.17.0 has written it, or if the refusal came later.
+        It also passes over a version that was repaired later.
         """
         point = _parse_valid_point(self.bootconfig, self.point_record)
-        if point is None or not self.find_refusal(point):
-            return point
         target = self._find_unrefused(self.earlier) or self.present
+        if point is None or not (self.find_refusal(point) or target in self.repaired):
+            return point
         return replace(point, fields=target.fields, content=target.content)
 
     def with_refusal(self, set_digest: str, head: str, reason: str | None) -> Self:
@@ -145,8 +150,13 @@ def _advance(versions: list[Version], body: Body, content: Body | None, image_na
     if not versions or list_changed(versions[-1].fields, fields):
         versions.append(Version(versions[-1].number + 1 if versions else 1, fields))
     last = versions[-1]
+    is_replaced = bool(content and last.content and not is_same_content(last.content, content))
     versions[-1] = replace(
-        last, fields=fields, content=content or last.content, image_name=image_name or last.image_name
+        last,
+        fields=fields,
+        content=content or last.content,
+        image_name=image_name or last.image_name,
+        has_new_content=last.has_new_content or is_replaced,
     )
 
 

@@ -4,11 +4,13 @@ import asyncio
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
+
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
 from agent.images.history.stored_form import history_uid
 from agent.images.history.values import list_changed
 from agent.images.rollback.points import point_uid
-from agent.images.rollback.timeline import Timeline, build_first_version
+from agent.images.rollback.timeline import Timeline, build_first_version, find_obstacle
 from agent.log.sentence import format_caller
 from agent.log.setup import CALLER
 from agent.records.record import Kind, Record
@@ -37,7 +39,10 @@ async def read_timeline(store: RecordStore, uid: str) -> Timeline:
     bootconfig = await store.get(Kind.BOOTCONFIG, uid)
     if bootconfig is None:
         raise NotFound(f"no bootconfig has the uid {uid!r}")
-    return Timeline.of(bootconfig, await find_image(store, bootconfig.body), history, point)
+    timeline = Timeline.of(bootconfig, await find_image(store, bootconfig.body), history, point)
+    refused = filter(timeline.find_refusal, timeline.earlier)
+    repaired = [one for one in refused if find_obstacle(one, await find_image(store, one.fields)) == "image-changed"]
+    return replace(timeline, repaired=repaired)
 
 
 async def update_timeline(store: RecordStore, uid: str, edit: Callable[[Timeline], Timeline] | None = None) -> Timeline:

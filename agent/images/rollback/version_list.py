@@ -41,8 +41,7 @@ def hide_secrets(versions: Sequence[BootVersion]) -> list[BootVersion]:
 
 def _describe(timeline: Timeline, version: Version, previous: Version | None, image: Record | None) -> BootVersion:
     fields = version.fields
-    obstacle = find_obstacle(version, image)
-    refusal = None if obstacle == "image-changed" else timeline.find_refusal(version)
+    refusal = timeline.find_refusal(version)
     return BootVersion(
         number=version.number,
         at=version.at,
@@ -55,5 +54,5 @@ def _describe(timeline: Timeline, version: Version, previous: Version | None, im
         image_name=image.name if image else version.image_name,
         cmdline=fields["cmdline"] or "",
         refused=refusal.reason if refusal else None,
-        obstacle=obstacle,
+        obstacle=find_obstacle(version, image),
     )
