@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
-from itertools import takewhile
 from pathlib import Path
 
 from msgspec import Struct
@@ -57,13 +56,20 @@ class FormerSets:
         """Return the command that undoes the cause of a refusal. None unless one is known to work."""
         with suppress(NotFound, Unavailable):
             timeline = await read_timeline(self._store, refused.plan.uid)
-            if rollback := await self._find_rollback(timeline, refused.active_files):
+            rollback = await self._find_rollback(timeline, refused.active_files)
+            if not (other and other.asked and await self._differs_only_in_image(refused)):
                 return rollback
-            if other and other.asked and refused.problem and refused.problem.part == "image":
-                if _was_content_replaced(timeline, other.served):  # No rollback undoes that.
-                    return self._restore_content(other.asked, other.served)
-                return _set_image(timeline.bootconfig, other.served)
+            if _was_content_replaced(timeline, other.served):  # No rollback undoes that.
+                return self._restore_content(other.asked, other.served)
+            return rollback or _set_image(timeline.bootconfig, other.served)
         return None
+
+    async def _differs_only_in_image(self, refused: SetState) -> bool:
+        """Return whether the image is the cause, and nodes get the other files. It may not fit a new kernel."""
+        if refused.problem is None or refused.problem.part != "image":
+            return False
+        asked = await self._resolve({part: name for part, name in refused.plan.files.items() if part != "image"})
+        return asked == {part: name for part, name in refused.active_files.items() if part != "image"}
 
     async def _find_rollback(self, timeline: Timeline, active_files: Mapping[str, str]) -> Command | None:
         """Go to the version that nodes get. Without an active set, any will do whose files this head has."""
@@ -80,17 +86,20 @@ class FormerSets:
         return None
 
     async def _locate_files(self, target: Target) -> dict[str, str] | None:
-        """Return the file of each part after a rollback, with links resolved. None if this head would lack one."""
+        """Return the file of each part after a rollback. None if this head would lack one."""
         image = await find_image(self._store, target.fields)
         content = image.body.get("content") if image else None
         if find_obstacle(target, image) or (image and not content):
             return None
         references = {**target.fields, "image": content}
-        names = {part: references[part]["filename"] for part in PARTS if references[part]}
+        return await self._resolve({part: references[part]["filename"] for part in PARTS if references[part]})
+
+    async def _resolve(self, names: Mapping[str, str]) -> dict[str, str] | None:
+        """Return the files of the parts with links resolved. None if this head lacks one."""
         found = await self._references.stat_targets(names.values())
-        return (
-            {part: found[name].filename for part, name in names.items()} if found.keys() >= {*names.values()} else None
-        )
+        if not found.keys() >= set(names.values()):
+            return None
+        return {part: found[name].filename for part, name in names.items()}
 
     def _restore_content(self, image: Record, served: ServedImage) -> Command | None:
         if image.body.get("frozen"):
@@ -102,12 +111,13 @@ class FormerSets:
 def _was_content_replaced(timeline: Timeline, served: ServedImage) -> bool:
     """Return whether the served file was that of the present image. Other boot configurations may use that image."""
     image = timeline.present.fields["image"]
-    others = [version for version in timeline.earlier if version.fields["image"] != image]
-    if any((version.content or {}).get("filename") == served.filename for version in others):
-        return False
-    with_image = takewhile(lambda version: version.fields["image"] == image, reversed(timeline.history.versions))
-    # A history that begins after the replacement, as after an upgrade, cannot show it.
-    return any(version.has_new_content for version in with_image) or not (others or served.uid)
+    newest_first = timeline.history.versions[::-1]
+    for version in newest_first:
+        if served.filename in (version.first_filename, (version.content or {}).get("filename")):
+            return bool(version.fields["image"] == image)
+    # The history has neither the files between two replacements, nor one from before an upgrade.
+    replaced = next((version for version in newest_first if version.first_filename), None)
+    return replaced.fields["image"] == image if replaced else served.uid is None
 
 
 def _set_image(bootconfig: Record, served: ServedImage) -> Command | None:

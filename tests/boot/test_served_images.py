@@ -170,6 +170,39 @@ async def test_the_finding_gives_no_image_the_former_file_of_another(site):
     assert (await find_finding(site)).command is None
 
 
+async def advises_content(site):
+    command = (await find_finding(site)).command or ""
+    return shlex.split(command)[1:3] == ["images", "set"]
+
+
+async def test_replaced_content_is_undone_also_if_the_history_begins_with_the_upgrade(site):
+    uid = (await site.objects[Kind.BOOTCONFIG].get("compute")).uid
+    await site.change(image="week1")
+    await site.records.commit(Delete(Kind.RELEASE, history_uid(uid)))
+    await change_as_0_17_0(site.records, "compute", image=await site.add_build("week3"))
+    await site.settle()
+    await site.replace_content("week3", "half.img", is_torn=True)
+    assert await advises_content(site)
+
+
+async def test_replaced_content_is_undone_after_a_detour_and_only_with_the_served_kernel(site):
+    await site.change(image="week1")
+    await site.replace_content("week1", "half.img", is_torn=True)
+    await site.change(image="torn")
+    await site.change(image="week1")
+    assert await advises_content(site)
+    (site.store / "newer").hardlink_to(site.store / "vmlinuz")
+    await site.change(kernel={"filename": "newer"})
+    assert (await find_finding(site)).command is None
+
+
+async def test_replaced_content_is_not_undone_by_an_older_version_with_the_same_file(site):
+    await site.add_image("clone", content={"filename": "week1.img"})
+    await site.change(image="clone", cmdline="newer")
+    await site.replace_content("clone", "half.img", is_torn=True)
+    assert await advises_content(site)
+
+
 async def test_new_content_is_not_undone_for_a_refused_cmdline(site):
     await site.change(image="week1", cmdline="a && b")
     await site.replace_content("week1", "rebuilt.img")

@@ -40,8 +40,8 @@ class Version(Struct, frozen=True, omit_defaults=True):
     image_name: str | None = None
     at: str | None = None
     by: str | None = None
-    has_new_content: bool = False
-    """Its image has had another file before `content`, while it was the current version."""
+    first_filename: str | None = None
+    """The file that its image had at first, if that was replaced while it was the current version."""
 
     @property
     def set_digest(self) -> str:

@@ -150,13 +150,13 @@ def _advance(versions: list[Version], body: Body, content: Body | None, image_na
     if not versions or list_changed(versions[-1].fields, fields):
         versions.append(Version(versions[-1].number + 1 if versions else 1, fields))
     last = versions[-1]
-    is_replaced = bool(content and last.content and not is_same_content(last.content, content))
+    replaced = last.content if content and last.content and not is_same_content(last.content, content) else {}
     versions[-1] = replace(
         last,
         fields=fields,
         content=content or last.content,
         image_name=image_name or last.image_name,
-        has_new_content=last.has_new_content or is_replaced,
+        first_filename=last.first_filename or replaced.get("filename"),
     )
 
 
