@@ -18,6 +18,7 @@ async def back_up(site: ImageSite) -> str:
     return str((await site.data("POST", "/database/backups"))["name"])
 
 
+@pytest.mark.uid0
 async def test_the_plan_names_the_files_of_the_backup_that_this_head_lacks(site: ImageSite) -> None:
     for name in ("gone", "here"):
         await site.add_image(name)
@@ -31,6 +32,7 @@ async def test_the_plan_names_the_files_of_the_backup_that_this_head_lacks(site:
     assert "files that are not in this head's store: gone.img\n" in done.stdout
 
 
+@pytest.mark.uid0
 async def test_the_plan_needs_no_file_store(site: ImageSite) -> None:
     await site.add_image("here")
     backup = await back_up(site)
