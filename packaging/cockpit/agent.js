@@ -1,35 +1,68 @@
 // The agent's HTTP interface on its Unix socket, through Cockpit's bridge.
 const SILENCE = 25000; // Milliseconds. The agent sends a comment after 15 seconds without an event.
-const RETRY = 1000;
+const RETRY = 2000;
+const MAX_RETRY = 60000; // For another head: each failed request to one is a line in the journal.
+
+// A failed request to `head`. `answer` is the agent's JSON, or null if there is none.
+export class Failure extends Error {
+    constructor(head, problem, text) {
+        super(problem.message || problem.problem || "the connection has ended");
+        this.head = head;
+        try {
+            this.answer = JSON.parse(text);
+        } catch {
+            this.answer = null;
+        }
+    }
+}
 
 export class Agent {
     // The requests are made as the user who is logged in, so the agent's journal has that name.
     static superuser = null;
     static socket = "/run/clusterware-head-agent.sock";
-    // The uid of another head that answers instead of this one.
-    head = "";
 
-    get #headers() {
-        return this.head ? { "X-Head": this.head } : {};
+    // `head` is the uid of another head that answers instead of this one.
+    constructor(head = "") {
+        this.head = head;
+        this.headers = head ? { "X-Head": head } : {};
     }
 
-    // Resolves to the answer's JSON. Rejects with an Error that has the agent's reason.
-    async request(method, path, body) {
+    // Resolves to the answer's JSON, with its `etag`. Rejects with a Failure.
+    request(method, path, body = null, headers = {}) {
         const http = cockpit.http(Agent.socket, { superuser: Agent.superuser });
-        const options = { method, path, headers: this.#headers, body: body ? JSON.stringify(body) : "" };
-        return new Promise((resolve, reject) => http.request(options).then(
-            text => resolve(JSON.parse(text)),
-            (problem, text) => reject(failure(problem, text))));
+        const options = { method, path, headers: { ...this.headers, ...headers }, body: body ? JSON.stringify(body) : "" };
+        let etag;
+        return new Promise((resolve, reject) => http.request(options)
+            .response((_, received) => { etag = new Headers(received).get("ETag") })
+            .then(text => resolve({ ...JSON.parse(text), etag }), (problem, text) => reject(new Failure(this.head, problem, text))));
     }
 
-    // Calls onEvent(name, data) for each event. When a connection ends, calls onClose with an Error, or null if it ended
-    // in order, and connects again. Returns a function that ends it.
-    follow(path, onEvent, onClose) {
-        let end, timer;
+    // Posts the fields `keys` of the items of an answer back as a `plan`, in as many parts as they need.
+    // Yields each answer.
+    async *postPlan(path, { data, meta }, keys) {
+        const parts = [data.map(item => Object.fromEntries(keys.map(key => [key, item[key]])))];
+        while (parts.length) {
+            const plan = parts.shift();
+            const half = Math.floor(plan.length / 2);
+            if (half && new Blob([JSON.stringify({ plan })]).size > meta.max_plan_bytes)
+                parts.unshift(plan.slice(0, half), plan.slice(half));
+            else
+                yield this.request("POST", path, { plan });
+        }
+    }
+
+    // Calls onEvent(name, data) for each event, and onFailure when the last one no longer holds. After the end of a
+    // connection it connects again. Returns a function that ends it.
+    follow(path, onEvent, onFailure) {
+        let end, timer, pause = RETRY;
+        const receive = (...event) => {
+            pause = RETRY;
+            onEvent(...event);
+        };
         const connect = () => {
-            end = this.#stream(path, onEvent, error => {
-                timer = setTimeout(connect, RETRY);
-                onClose(error);
+            end = this.#stream(path, receive, onFailure, () => {
+                timer = setTimeout(connect, pause);
+                pause = this.head ? Math.min(2 * pause, MAX_RETRY) : RETRY;
             });
         };
         connect();
@@ -40,9 +73,9 @@ export class Agent {
     }
 
     // With cockpit.http, Cockpit 337 keeps a thread for up to 15 seconds after the end of a stream, and has only six.
-    #stream(path, onEvent, onClose) {
+    #stream(path, onEvent, onFailure, onClose) {
         const channel = cockpit.channel({ payload: "stream", unix: Agent.socket, superuser: Agent.superuser });
-        const headers = Object.entries({ Host: "head", ...this.#headers }).map(header => header.join(": "));
+        const headers = Object.entries({ Host: "head", ...this.headers }).map(header => header.join(": "));
         let received = "", isOpen = false, timer;
         const wait = () => {
             clearTimeout(timer);
@@ -56,13 +89,16 @@ export class Agent {
                 isOpen = / 200 /.test(blocks.shift().split("\n")[0]);
             for (const block of isOpen ? blocks : []) {
                 const fields = Object.fromEntries(block.split("\n").map(line => line.split(/: (.*)/s)));
-                if (fields.data)
+                if (fields.event === "end" || fields.event === "lost")
+                    onFailure(new Failure(this.head, {}, fields.data));
+                else if (fields.data)
                     onEvent(fields.event, JSON.parse(fields.data));
             }
         };
         const onEnd = (_, options) => {
             clearTimeout(timer);
-            onClose(options.problem || received ? failure(options, received) : null);
+            onClose();
+            onFailure(new Failure(this.head, options, received));
         };
         channel.addEventListener("message", onMessage);
         channel.addEventListener("close", onEnd);
@@ -74,15 +110,5 @@ export class Agent {
             channel.removeEventListener("close", onEnd);
             channel.close();
         };
-    }
-}
-
-// The agent's reason, or Cockpit's if there is no answer of the agent.
-function failure(problem, text) {
-    try {
-        const { reason, steps, code } = JSON.parse(text);
-        return Object.assign(new Error(reason), { steps, code });
-    } catch {
-        return Object.assign(new Error(problem.message || problem.problem || ""), { isUnreachable: true });
     }
 }

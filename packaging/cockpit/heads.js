@@ -1,30 +1,35 @@
 // The heads of the cluster: who is up, who hears whom, and who has the database.
-import { badge, element, renderTable, time } from "./elements.js";
+import { $, badge, element, render, table } from "./elements.js";
+import { nameOf, time } from "./text.js";
 
 const LEVELS = { up: "ok", down: "failed", maintenance: "off" };
 
-export function renderHeads({ data: heads, meta: { timeout } }, report, nameOf) {
+export function drawHeads(view) {
+    const answer = view.state.get("heads");
+    const { report } = view.state;
+    const heads = answer.value?.data ?? {};
     const members = report?.members?.all ?? [];
     const up = Object.keys(heads).filter(uid => heads[uid].state === "up");
     const rows = Object.entries(heads).map(([uid, head]) => ({
+        key: uid,
         isBad: head.state === "down",
         cells: [
             element("b", {}, nameOf(uid)),
             badge(head.state, LEVELS[head.state] ?? "warning"),
             time(head.since),
-            hearing(up.filter(other => other !== uid), head.heard_by, timeout, nameOf),
+            hearing(up.filter(other => other !== uid), head.heard_by, answer.value.meta.timeout),
             role(members.find(one => one.head === uid)),
         ],
     }));
-    const titles = ["Head", "State", "Since", "Heard by", "Database"];
-    renderTable(document.getElementById("heads"), titles, rows, "There are no heads.");
-    document.getElementById("database").textContent = database(report);
+    const caption = answer.value ? "There are no heads." : view.caption(answer);
+    render($("heads"), table(["Head", "State", "Since", "Heard by", "Database"], rows, caption));
+    $("database").textContent = database(report);
 }
 
-const hearing = (others, ages, timeout, nameOf) => others.length ? element("span", {}, others.map(uid => {
+const hearing = (others, ages, timeout) => others.length ? others.map(uid => {
     const isHeard = ages[uid] < timeout;
     return element("span", { class: isHeard ? "ok" : "failed" }, `${isHeard ? "✓" : "✗ not by"} ${nameOf(uid)} `);
-})) : "–";
+}) : "–";
 
 function role(one) {
     if (!one)
