@@ -136,7 +136,8 @@ def test_the_rpm_from_its_installation_to_its_removal(
     cluster.settled()
     check_the_ten_endpoints(cluster, debian, head)
 
-    rpm(head, "--erase", NAME)
+    cluster.rejoin(head)
+    assert "cw-headctl heads evict --down --force" in rpm(head, "--erase", NAME).stderr
     assert not head.path(SOCKET).exists()
     assert "client_port = 22391" in head.path(AUTO_CONFIG).read_text()
     assert head.path(f"{CONFIG}.rpmsave").read_text() == configured
