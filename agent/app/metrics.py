@@ -14,6 +14,7 @@ from agent.base.jobs.loops import Loops
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.tls.site_certificate import SiteCertificate
 from agent.web.metrics.exposition import call_or_none, counter, gauge
 from agent.web.routes.health import check_dependencies
 
@@ -23,6 +24,7 @@ async def agent_metrics(
     uid: str,
     read_members: Callable[[], ClusterMembers],
     identity: Callable[[], HeadIdentity],
+    site: SiteCertificate,
     dependencies: Sequence[Dependency],
     all_loops: Loops,
     lost_log_lines: Callable[[], int],
@@ -74,10 +76,14 @@ async def agent_metrics(
     yield counter("log_lines_lost_total", "Log lines that journald did not accept.", lost_log_lines())
     yield gauge(
         "certificate_expiry_timestamp_seconds",
-        "Time at which this head's certificate, or its CA, expires.",
-        {"head": own.expires_at.timestamp(), "ca": parse_cas(own.ca_pem)[0].not_valid_after_utc.timestamp()}
-        if own is not None
-        else None,
+        "Time at which this head's certificate, its CA, or the site's certificate for clients expires.",
+        _list_expiries(own, site) if own is not None else None,
         "certificate",
     )
     yield gauge("threads", "Threads of the process.", len(os.listdir("/proc/self/task")))
+
+
+def _list_expiries(own: HeadIdentity, site: SiteCertificate) -> dict[str, float]:
+    """The site's certificate is as the last handshake or check of the doctor has found it."""
+    ends = {"head": own.expires_at, "ca": parse_cas(own.ca_pem)[0].not_valid_after_utc, "site": site.expires_at}
+    return {name: end.timestamp() for name, end in ends.items() if end}

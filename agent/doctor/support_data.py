@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from agent.config.auto_file import AUTO_PATH
+from agent.config.description import Setting
 from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.log.journal_query import journalctl_environment
@@ -74,6 +75,11 @@ def _read_configuration(path: Path) -> str:
 def redact_secrets(text: str) -> str:
     """Mask tokens, private keys, passwords, and Authorization headers."""
     return "".join(map(_redact_line, re.sub(PRIVATE_KEY, r"\1***", text).splitlines(keepends=True)))
+
+
+def mask_settings(settings: Iterable[Setting]) -> list[Setting]:
+    """Mask the secrets in the values, such as a token in the URL of a check."""
+    return [setting | {"value": redact_secrets(setting["value"])} for setting in settings]
 
 
 def redact_findings(text: str, subjects: Iterable[str]) -> str:

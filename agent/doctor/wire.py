@@ -102,6 +102,8 @@ class CertificateLine(Struct, frozen=True):
 
     until: str
     days: int
+    site: CertificateLine | None = None
+    """The site's certificate, if clients get that one."""
 
 
 class BackupLine(Struct, frozen=True):

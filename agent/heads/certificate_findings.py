@@ -3,6 +3,9 @@
 import contextlib
 from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
+from pathlib import Path
+
+from msgspec.structs import replace
 
 from agent.base.clock import Clock
 from agent.base.errors import Unavailable
@@ -17,7 +20,7 @@ from agent.records.record_store import ETCD, RecordStore
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity, describe_unmatched_network, select_address
 from agent.tls.identity_files import advise_address, advise_unmatched_network, as_network
-from agent.tls.site_certificate import SiteCertificate
+from agent.tls.site_certificate import SiteCertificate, advise_on_files
 
 DAY = 86400.0
 WARN_BEFORE_EXPIRY, FAIL_BEFORE_EXPIRY = 25 * DAY, 7 * DAY
@@ -36,19 +39,25 @@ def certificate_checks(
 
     async def examine() -> DoctorCheckResult:
         now, own = clock.now(), identity()
+        problem = site.problem
         findings = [
             check_certificate(THIS_HEAD, own.expires_at, now),
-            *check_site_certificate(site.problem, site.expires_at, now),
+            *check_site_certificate(problem, site.expires_at, now, site.closed_directory),
             *check_address(own.address, own.addresses, expiring_addresses()),
             *check_former_address(own, has_quorum=store.has_quorum or store.backend != ETCD),
         ]
         if not store.has_quorum and not heads.problem:
             with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
                 findings += check_own_keys(own.uid, own.ca_pem, own.key_sha256, members().heads.get(own.uid))
-        line = CertificateLine(rfc3339(own.expires_at), (own.expires_at - now).days)
+        site_line = _describe_expiry(site.expires_at, now) if site.expires_at and not problem else None
+        line = replace(_describe_expiry(own.expires_at, now), site=site_line)
         return DoctorCheckResult(findings, {"certificate": line})
 
     return [DoctorCheck("certificates", examine)]
+
+
+def _describe_expiry(expires: datetime, now: datetime) -> CertificateLine:
+    return CertificateLine(rfc3339(expires), (expires - now).days)
 
 
 def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
@@ -117,10 +126,12 @@ def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) 
     return [failed("certificates", THIS_HEAD, detail, todo, cause="key-unknown")]
 
 
-def check_site_certificate(problem: str | None, expires: datetime | None, now: datetime) -> list[Finding]:
+def check_site_certificate(
+    problem: str | None, expires: datetime | None, now: datetime, closed_directory: Path | None = None
+) -> list[Finding]:
     """Check the certificate of `[api] certificate`. Returns nothing if none is configured."""
     subject = "certificate for clients"
-    todo = "renew the file of [api] certificate, readable for group clusterware-agent; no restart is needed"
+    todo = advise_on_files(closed_directory)
     if problem is not None:
         detail = f"clients get the head's own certificate: {problem}"
         return [failed("certificates", subject, detail, todo, cause="certificate-unusable")]

@@ -1,4 +1,4 @@
-"""Command lines of journalctl for the lines of services."""
+"""Command lines of journalctl for the lines of services and of the agent."""
 
 import math
 import os
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from agent.base.text.advice import Command, Message
 from agent.base.text.forms import parse_duration
+from agent.log.agent_lines import LineFilter
 
 DEFAULT_LINES = "100"
 ALL_NAMESPACES = "--namespace=*"
@@ -63,8 +64,13 @@ def select_newest(command: Sequence[str]) -> list[str]:
 
 def is_start_time(since: str) -> bool:
     """Return whether journalctl can read the start of a range. Blocks."""
-    # journalctl reads its options in their order, and ends at --version.
-    return since.isprintable() and has_output(["journalctl", *range_options(None, since), "--version"])
+    return since.isprintable() and accepts_options(range_options(None, since))
+
+
+def accepts_options(options: Sequence[str]) -> bool:
+    """Return whether journalctl can read the values of these options. Blocks."""
+    # It reads its options in their order, and ends at --version.
+    return has_output(["journalctl", *options, "--version"])
 
 
 def unit_journal_command(
@@ -75,6 +81,13 @@ def unit_journal_command(
     command = ["journalctl", "--no-pager", "--no-hostname", ALL_NAMESPACES, *range_options(lines, since), *selection]
     # --follow alone shows only the present boot. In a container, the agent's sandbox has the boot ID of the host.
     return [*command, "--follow", "--merge", *_match_this_machine()] if follow else command
+
+
+def agent_journal_command(wanted: LineFilter, options: Sequence[str], *, follow: bool) -> list[str]:
+    """The command with which the agent reads its own lines. `unit_journal_command` says why --follow needs more."""
+    if follow:
+        return ["journalctl", *options, "--follow", "--merge", *wanted.list_matches(*_match_this_machine())]
+    return ["journalctl", *options, *wanted.list_matches()]
 
 
 @cache

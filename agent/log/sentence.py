@@ -129,7 +129,8 @@ def format_caller(facts: Mapping[str, Any]) -> str:
     """Say who has sent a request, from its journal fields. Raise KeyError outside a request."""
     peer = _format_fact("peer", facts.get("peer", "local"), "")
     if operator := re.match(r"uid (\d+) ", str(facts.get("on_behalf_of"))):  # From the header X-Operator.
-        return f"{_format_user(operator[1])} on {peer}"
+        user = format_name(facts["operator"]) if "operator" in facts else _format_user(operator[1])
+        return f"{user} on {peer}"
     if "local_user" in facts:
         return format_name(facts["local_user"])
     if "local_uid" in facts:

@@ -6,10 +6,12 @@ from datetime import datetime
 import msgspec
 
 from agent.base.api.wire import Changed, steps_of
-from agent.base.errors import DependencyFailed, Forbidden, InvalidValue, TimedOut
+from agent.base.errors import DependencyFailed, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.base.text.formatting import join_some
 from agent.base.text.forms import split_list
+from agent.base.text.service_names import full_name
 from agent.config.values import duration
+from agent.log.agent_lines import LineFilter
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
 from agent.log.sentence import format_caller
 from agent.log.setup import CALLER
@@ -42,6 +44,8 @@ from agent.web.request.context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 PAUSE_DURATION = duration(1, 31 * 86400)
+_AGENT_FLAGS = ("audit", "engine")
+_AGENT_PARAMETERS = ("priority", "request", "peer", "head_uid", "cursor")
 _UNITS = "<{unit:unit}|services>"
 
 
@@ -181,12 +185,16 @@ async def check_service(
 @Route(
     READ_JOURNAL,
     RouteAccess.KNOWN_HEAD,
-    flags=("follow",),
-    parameters=("services", "lines", "since"),
+    flags=("follow", "agent", *_AGENT_FLAGS),
+    parameters=("services", "lines", "since", *_AGENT_PARAMETERS),
     media_types=(EVENT_STREAM_TYPE,),
+    is_polled=True,  # Otherwise each reading would add lines to the journals that it reads.
 )
 async def read_journal(request: RequestContext, supervisor: Supervisor, journals: JournalStreams) -> Result:
-    """Read the journal of services as Server-Sent Events. Secrets are masked. An address does not authenticate."""
+    """Read the journal of services, or of the `agent`, as Server-Sent Events. Secrets are masked.
+
+    An address does not authenticate.
+    """
     if request.caller.authenticated_by == "address":  # Every user of the other head has its address.
         raise Forbidden(
             "the journal needs the certificate of a head. Use the option --head of `services logs`",
@@ -195,10 +203,39 @@ async def read_journal(request: RequestContext, supervisor: Supervisor, journals
     names = split_list(request.query_param("services"))
     since = request.query_param("since", "")
     lines = request.query_param("lines", "all" if since else DEFAULT_LINES)
+    follow = request.flag("follow")
     if not is_line_count(lines):
         raise InvalidValue("?lines must be a number, or all")
+    if request.flag("agent"):
+        wanted = _read_filter(request, await _find_logged_units(supervisor, names))
+        options = {name: request.query_param(name) for name in ("priority", "cursor")}
+        return await request.stream(await journals.open_agent(wanted, lines, since, follow=follow, **options))
+    if given := [name for name in (*_AGENT_FLAGS, *_AGENT_PARAMETERS) if name in request.http.query]:
+        raise InvalidValue(f"?{given[0]} needs ?agent=1")
     units = await supervisor.table.find_units(names)
-    return await request.stream(await journals.open(units, lines, since, follow=request.flag("follow")))
+    return await request.stream(await journals.open(units, lines, since, follow=follow))
+
+
+async def _find_logged_units(supervisor: Supervisor, names: list[str]) -> list[str]:
+    """The agent has lines about units that it no longer supervises, and must send them while systemd hangs."""
+    with suppress(InvalidValue, Unavailable):
+        return await supervisor.table.find_units(names) if names else []
+    return list(map(full_name, names))
+
+
+def _read_filter(request: RequestContext, units: list[str]) -> LineFilter:
+    if unprintable := [
+        name for name in ("services", *_AGENT_PARAMETERS) if not request.query_param(name).isprintable()
+    ]:
+        raise InvalidValue(f"?{unprintable[0]} has a control character")
+    return LineFilter(
+        units=units,
+        request=request.http.query.get("request"),
+        peer=request.http.query.get("peer"),
+        head_uid=request.http.query.get("head_uid"),
+        audit=request.flag("audit"),
+        engine=request.flag("engine"),
+    )
 
 
 def raise_for_failures(results: list[ServiceResult]) -> None:

@@ -122,6 +122,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     backups = SimpleNamespace(list_backups=partial(fetch, [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]))
     etcd = partial(fetch, [EtcdMemberStatus(uid, "", healthy=True) for uid in UIDS[:5]])
     own = SimpleNamespace(ca_pem=make_ca("a" * 32).certificate_pem, expires_at=datetime(2030, 1, 1, tzinfo=UTC))
+    site = SimpleNamespace(expires_at=datetime(2027, 4, 1, tzinfo=UTC))
     names = ("systemd", "database", "database member", "files", "certificate", "cluster") if readable else ()
     dependencies = [Dependency(name, partial(fetch, None)) for name in names]
     return {
@@ -148,7 +149,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         ],
         "HTTP": [partial(request_metrics, http_metrics(), ConnectionLimits(), ())],
         "The agent": [
-            partial(agent_metrics, DISKS, UIDS[0], members, partial(read, own), dependencies, loops, int, clock),
+            partial(agent_metrics, DISKS, UIDS[0], members, partial(read, own), site, dependencies, loops, int, clock),
             partial(
                 finding_metrics, lambda: ([warning("disk", "file store", "", None, cause="disk-nearly-full")], 1.0)
             ),

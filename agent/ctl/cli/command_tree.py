@@ -11,7 +11,7 @@ GROUPS = {
     "Find out what is wrong": {
         "status": "Show the status and the problems of this head and the cluster",
         "doctor": "Diagnose problems and suggest fixes, even if the agent is down",
-        "logs": "Show the newest lines of the agent's journal on this head",
+        "logs": "Show the newest lines of the agent's journal, on one head or on all",
         "report": "Create a support bundle from all heads (root only)",
     },
     "Manage what nodes boot": {
@@ -27,7 +27,7 @@ GROUPS = {
     },
     "Set up heads and access": {
         "setup": "Configure, start and check this head; idempotent (root only)",
-        "config": "Show, check and apply the configuration",
+        "config": "Show, check, compare and apply the configuration",
         "join": "Join a cluster (root only)",
         "leave": "Leave the cluster and continue alone",
         "token": "Create API tokens and join tokens",

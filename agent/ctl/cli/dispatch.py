@@ -49,8 +49,8 @@ def run_command(arguments: Arguments) -> ExitStatus:
 
 
 def _run_once(arguments: Arguments, agent: AgentEndpoint) -> AnyResult | None:
-    # A rolling restart visits the heads by itself.
-    if not arguments.all_heads or getattr(arguments, "rolling", False):
+    # A rolling restart and `logs` visit the heads by themselves.
+    if not arguments.all_heads or getattr(arguments, "rolling", False) or "visits_heads" in arguments:
         return run_on_head(arguments, agent)
     return run_on_all_heads(arguments, agent)
 

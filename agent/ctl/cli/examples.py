@@ -3,7 +3,11 @@
 EXAMPLES = {
     "status": ["cw-headctl status", "cw-headctl status --all-heads --watch"],
     "doctor": ["sudo cw-headctl doctor --verbose"],
-    "logs": ["cw-headctl logs --since 1h --priority warning --explain", "cw-headctl logs --audit --follow"],
+    "logs": [
+        "cw-headctl logs --since 1h --priority warning --explain",
+        "cw-headctl logs --audit --follow",
+        "cw-headctl logs --all-heads --since 12h",
+    ],
     "report": ["sudo cw-headctl report /tmp/report.tar.gz"],
     "images": ["cw-headctl images", "cw-headctl images add compute ./compute.squashfs"],
     "images ls": ["cw-headctl images ls --unused"],
@@ -88,6 +92,7 @@ EXAMPLES = {
     "config": ["cw-headctl config", "cw-headctl config show"],
     "config check": ["cw-headctl config check --config ./head-agent.ini"],
     "config show": ["cw-headctl config show"],
+    "config diff": ["cw-headctl config diff"],
     "config apply": ["sudo cw-headctl config apply"],
     "join": [
         "sudo cw-headctl join https://10.0.0.1:52390 --token-file token --ca-sha256 \\\n"

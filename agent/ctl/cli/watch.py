@@ -16,7 +16,7 @@ from agent.ctl.display.result import AnyResult, notice
 
 WATCHABLE = frozenset(
     [
-        *("status", "doctor", "ca", "ca show", "config", "config check", "config show", "token ls"),
+        *("status", "doctor", "ca", "ca show", "config", "config check", "config show", "config diff", "token ls"),
         *("heads", "heads ls", "heads show", "heads down", "heads ok-to-stop"),
         *("services", "services ls", "services status", "services show"),
         *("files", "files unused", "files references", "files missing", "files trash", "files usage"),

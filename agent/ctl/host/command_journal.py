@@ -7,8 +7,7 @@ from typing import Any
 from agent.config.lookups import LookupTimeout, find_user
 from agent.config.system_files import SERVICE_UNIT
 from agent.log import journald
-
-SYSLOG_IDENTIFIER = "cw-headctl"
+from agent.log.agent_lines import COMMAND_IDENTIFIER
 
 
 class CommandJournal:
@@ -32,4 +31,4 @@ class CommandJournal:
             user = account.name if (account := find_user(uid)) else user
         # With OBJECT_SYSTEMD_UNIT, `journalctl -u` shows root's lines among the agent's (systemd.journal-fields(7)).
         fields |= {"object_systemd_unit": SERVICE_UNIT, "local_uid": uid, "local_user": user}
-        journald.send(journald.build_fields(event, level, fields, SYSLOG_IDENTIFIER), self._socket_path)
+        journald.send(journald.build_fields(event, level, fields, COMMAND_IDENTIFIER), self._socket_path)

@@ -23,7 +23,7 @@ from agent.log.journal_query import (
 from agent.services.journal.invocations import ENTRY_FIELDS
 from agent.web.connections.event_streams import MAX_EVENT_BYTES
 
-_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
+LINE_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
 
 
@@ -47,7 +47,7 @@ async def read_matching(matches: Sequence[str], lines: int) -> list[dict[str, st
 
 async def _read_all(command: Sequence[str]) -> list[dict[str, str]]:
     entries = []
-    async with run_journalctl(command, ENTRY_FIELDS) as output:
+    async with run_journalctl(command, (*LINE_FIELDS, *ENTRY_FIELDS)) as output:
         while entry := await next_entry(output):
             entries.append(entry)
     return entries
@@ -66,13 +66,17 @@ async def check_readable(*, user_units: bool) -> None:
 
 @asynccontextmanager
 async def run_journalctl(
-    command: Sequence[str], more_fields: Sequence[str] = ()
+    command: Sequence[str], fields: Sequence[str] | None = LINE_FIELDS
 ) -> AsyncIterator[asyncio.StreamReader]:
-    """Yield the output of journalctl, which the block reads to its end. Raises DependencyFailed."""
+    """Yield the output of journalctl, which the block reads to its end. None means all fields.
+
+    Raises DependencyFailed.
+    """
+    selection = [f"--output-fields={','.join(fields)}"] if fields else []
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
-            *("--quiet", "--output=json", f"--output-fields={','.join((*_FIELDS, *more_fields))}"),
+            *("--quiet", "--output=json", *selection),
             env=journalctl_environment(),
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -110,6 +114,7 @@ def parse_entry(line: bytes) -> dict[str, str]:
     Raises ValueError or one of JSON_ERRORS.
     """
     entry = {name: _to_text(value) for name, value in msgspec.json.decode(line, type=dict[str, Any]).items()}
+    entry.pop("_CMDLINE", None)  # That of cw-headctl can have any secret.
     # Colours go first: one between a key and its value would hide a secret from the search.
     return {**entry, "MESSAGE": redact_secrets(strip_colours(entry.get("MESSAGE", "")))}
 

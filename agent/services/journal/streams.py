@@ -1,16 +1,20 @@
-"""The journal of services as Server-Sent Events, for callers who cannot read it themselves."""
+"""The journal of services and of the agent as Server-Sent Events, for callers who cannot read it themselves."""
 
 import asyncio
 from collections.abc import Sequence
 
 from agent.base.errors import InvalidValue, Unavailable
 from agent.base.threads import JOURNAL_READER
+from agent.log.agent_lines import LineFilter
 from agent.log.journal_query import (
+    accepts_options,
+    agent_journal_command,
     is_start_time,
+    range_options,
     select_newest,
     unit_journal_command,
 )
-from agent.services.journal.reader import check_readable, next_entry, run_journalctl
+from agent.services.journal.reader import LINE_FIELDS, check_readable, next_entry, run_journalctl
 from agent.web.connections.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, Chunks, encode_event
 
 MAX_READERS = 8
@@ -26,17 +30,34 @@ class JournalStreams:
 
     async def open(self, units: Sequence[str], lines: str, since: str, *, follow: bool) -> Chunks:
         """Return a `line` event for each line, then `done`. Raises Unavailable, InvalidValue."""
+        command = unit_journal_command(units, lines, since, follow=follow, user_units=self._user_units)
+        return self._stream(await self._prepare(command, since), LINE_FIELDS)
+
+    async def open_agent(
+        self, wanted: LineFilter, lines: str, since: str, *, follow: bool, priority: str, cursor: str
+    ) -> Chunks:
+        """Like `open`, for the agent's own lines with all their fields. They begin after the line with `cursor`."""
+        if cursor and since:
+            raise InvalidValue("cursor and since are mutually exclusive")
+        options = [f"--priority={priority}"] if priority else []
+        if options and not await JOURNAL_READER.run(accepts_options, options):
+            raise InvalidValue("priority must be a level such as warning, or a range such as err..warning")
+        if cursor:
+            options.append(f"--after-cursor={cursor}")
+        command = agent_journal_command(wanted, [*range_options(lines, since), *options], follow=follow)
+        return self._stream(await self._prepare(command, since), None)
+
+    async def _prepare(self, command: Sequence[str], since: str) -> list[str]:
         if self._slots.locked():
             raise Unavailable(f"{MAX_READERS} readers of the journal are open. Close some", code="readers")
         async with self._slots:
             await check_readable(user_units=self._user_units)
             if since and not await JOURNAL_READER.run(is_start_time, since):
                 raise InvalidValue("since must be a duration or a time, such as 1h, today or 2026-11-24")
-            command = unit_journal_command(units, lines, since, follow=follow, user_units=self._user_units)
-            return self._stream(await JOURNAL_READER.run(select_newest, command))
+            return await JOURNAL_READER.run(select_newest, command)
 
-    async def _stream(self, command: Sequence[str]) -> Chunks:
-        async with self._slots, run_journalctl(command) as output:
+    async def _stream(self, command: Sequence[str], fields: Sequence[str] | None) -> Chunks:
+        async with self._slots, run_journalctl(command, fields) as output:
             while event := await _next_event(output):
                 yield event
         yield encode_event("done", {})

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
+from urllib.parse import unquote
 
 import structlog
 from aiohttp import web
@@ -15,7 +16,7 @@ from agent.base.text.forms import YES
 from agent.config import LiveConfig
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
-from agent.web.cluster.forwarding import OPERATOR_HEADER, parse_operator
+from agent.web.cluster.forwarding import OPERATOR_HEADER, OPERATOR_NAME_HEADER, parse_operator
 from agent.web.request.context import Caller
 from agent.web.request.token_claims import MissingPermission, RejectedToken
 from agent.web.router import Route, RouteAccess
@@ -23,6 +24,8 @@ from agent.web.router import Route, RouteAccess
 log = structlog.get_logger()
 
 DENIED_STATUSES = frozenset({401, 403})
+_MAX_USER_NAME = 256
+"""Characters, as LOGIN_NAME_MAX."""
 
 
 @dataclass(slots=True)
@@ -210,7 +213,10 @@ def _result_word(status: int | None) -> str:
 
 
 def _caller_fields(request: web.BaseRequest, caller: Caller, user: str | None) -> dict[str, Any]:
-    """Return the caller's fields. `on_behalf_of` is what the other head claims."""
+    """Return the caller's fields. `on_behalf_of` and `operator` are what the other head claims."""
+    on_behalf_of = parse_operator(request.headers.get(OPERATOR_HEADER)) if caller.head_uid else None
+    has_name = on_behalf_of and caller.authenticated_by == "certificate"
+    operator = unquote(request.headers.get(OPERATOR_NAME_HEADER, ""))[:_MAX_USER_NAME] if has_name else ""
     fields = {
         "peer": caller.head_uid or caller.address,
         "address": caller.address if caller.head_uid else None,
@@ -219,6 +225,7 @@ def _caller_fields(request: web.BaseRequest, caller: Caller, user: str | None) -
         "token_id": caller.claims.token_id if caller.claims else None,
         "local_uid": caller.uid,
         "local_user": user,
-        "on_behalf_of": parse_operator(request.headers.get(OPERATOR_HEADER)) if caller.head_uid else None,
+        "on_behalf_of": on_behalf_of,
+        "operator": operator or None,
     }
     return {name: value for name, value in fields.items() if value is not None}

@@ -2,12 +2,13 @@
 
 import re
 from collections.abc import Mapping
+from urllib.parse import quote
 
 from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.base.text.advice import Message, head
 from agent.config import Config
-from agent.log.setup import REQUEST_ID
+from agent.log.setup import CALLER, REQUEST_ID
 from agent.peers.messages import MAX_RELAYED_BYTES, PeerClient, PeerResponse
 from agent.web.connections.event_streams import EVENT_STREAM_TYPE, split_at_events
 from agent.web.request.context import RequestContext, Result, read_body
@@ -16,6 +17,8 @@ from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""
+OPERATOR_NAME_HEADER = "X-Operator-Name"
+"""That operator's user name, percent-encoded. A head of 0.17.0 would drop an X-Operator that is longer."""
 OUTCOME_HEADER = "X-Outcome"
 """In the response, for the journal of the head that has forwarded."""
 _OUTCOME_PATTERN = re.compile(r"changed=([01]), kept=([0-9]{1,9})")
@@ -66,6 +69,8 @@ def operator_headers(request: RequestContext, self_uid: str) -> dict[str, str]:
     headers = {"X-Request-Id": REQUEST_ID.get() or ""}
     if request.caller.uid is not None:
         headers[OPERATOR_HEADER] = f"uid {request.caller.uid} on head {self_uid}"
+        if user := CALLER.get().get("local_user"):
+            headers[OPERATOR_NAME_HEADER] = quote(user, errors="replace")
     return headers
 
 

@@ -13,7 +13,8 @@ _PRIORITIES = {"error": "err", "warn": "warning", "critical": "crit", "emergency
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    set_command(parser, show_logs, scope="this head")
+    set_command(parser, show_logs)
+    parser.set_defaults(visits_heads=True)
     parser.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
     parser.add_argument("--lines", "-n", metavar="N", help="how many, or all (default: 100, and all with --since)")
     add_since_option(parser)

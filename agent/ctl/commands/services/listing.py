@@ -6,7 +6,8 @@ from agent.ctl.client.service_decoding import ReceivedDetails
 from agent.ctl.client.service_lookup import get_services, list_rows
 from agent.ctl.commands.services import views
 from agent.ctl.commands.services.logs import request_entries
-from agent.ctl.commands.services.results import JournalEntry, ServiceStatus
+from agent.ctl.commands.services.results import ServiceStatus
+from agent.ctl.commands.shared.journal_entries import JournalEntry
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, degraded_if
 from agent.ctl.display.result import Result

@@ -7,17 +7,8 @@ from msgspec import Struct, field
 from agent.base.text.advice import Message
 from agent.ctl.client.service_decoding import ReceivedRow
 from agent.ctl.commands.services.selection import HeadServices
+from agent.ctl.commands.shared.journal_entries import JournalEntry
 from agent.services.wire import ActionResult, ActionStatus, ServiceDetails, ServiceResult
-
-
-class JournalEntry(Struct, frozen=True):
-    """The fields of a journal entry that make its line; see systemd.journal-fields(7)."""
-
-    microseconds: str = field(name="__REALTIME_TIMESTAMP")
-    message: str = field(name="MESSAGE")
-    identifier: str = field(name="SYSLOG_IDENTIFIER", default="")
-    program: str = field(name="_COMM", default="unknown")
-    pid: str = field(name="_PID", default="")
 
 
 class ServiceStatus(Struct, frozen=True):

@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterator, Sequence
 
 from agent.base.text.advice import Command, Message, Text, command, moment
-from agent.base.text.formatting import strip_colours
 from agent.ctl.client.service_decoding import ReceivedDetails, ReceivedRow
-from agent.ctl.commands.services.results import JournalEntry, ServiceEvent, ServiceStatus
+from agent.ctl.commands.services.results import ServiceEvent, ServiceStatus
+from agent.ctl.commands.shared.journal_entries import format_entry
 from agent.ctl.display.blocks import Block, Extra, Labelled, Line, Table, Variant, Verbatim, age
-from agent.ctl.display.formats import capitalize, sanitize
+from agent.ctl.display.formats import capitalize
 from agent.services.journal.no_cause import NO_CAUSE
 from agent.services.wire import Service, ServiceDetails
 
@@ -145,15 +145,6 @@ def _describe_journal(status: ServiceStatus) -> Iterator[Line]:
         yield "No lines in the journal."
     for entry in status.entries:
         yield from map(Verbatim, format_entry(entry))
-
-
-def format_entry(entry: JournalEntry) -> list[str]:
-    """Return the lines for one entry, as journalctl prints them."""
-    logged_at = time.strftime("%b %d %H:%M:%S", time.localtime(int(entry.microseconds) / 1e6))
-    prefix = f"{logged_at} {entry.identifier or entry.program}[{entry.pid}]: "
-    first, *rest = strip_colours(entry.message).expandtabs().splitlines() or [""]
-    indent = " " * len(prefix)
-    return [sanitize(prefix + first), *(sanitize(indent + line) for line in rest)]
 
 
 def service_properties(services: Sequence[ReceivedDetails]) -> Iterator[Block]:

@@ -105,10 +105,18 @@ def format_trash(store: StoreLine | None) -> str | None:
 
 
 def format_certificate(certificate: CertificateLine | None) -> str | None:
-    """Format the expiry of the certificate."""
+    """Format the expiry of the head's certificate, and of the one that clients get instead."""
     if not certificate:
         return None
-    return f"good until {certificate.until[:10]} ({format_count(certificate.days, 'day')})"
+    own = f"good until {certificate.until[:10]} ({format_count(certificate.days, 'day')})"
+    return f"{own}; the site's for clients is {format_certificate(certificate.site)}" if certificate.site else own
+
+
+def format_certificate_days(certificate: CertificateLine | None) -> str | None:
+    """Format the days until the first of the two certificates expires."""
+    if not certificate:
+        return None
+    return format_count(min(certificate.days, (certificate.site or certificate).days), "day")
 
 
 def format_backup(backup: BackupLine | None, now: float) -> str:

@@ -94,7 +94,7 @@ def _format_row(status: Status, services: Text | None) -> Sequence[object]:
         services,
         database,
         report.store and f"{report.store.used:.0f} %",
-        report.certificate and format_count(report.certificate.days, "day"),
+        figures.format_certificate_days(report.certificate),
         figures.format_backup_age(report.backup, status.now),
     )
 

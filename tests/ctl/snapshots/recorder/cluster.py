@@ -81,6 +81,7 @@ async def _read_healthy(record: Recorder, one: SiteHead) -> None:
         await record(f"{command} --all-heads --token-file -", stdin=token)
     await record("ca", "ca --all-heads", "database backups --head head2", "database recover", "images --head head2")
     await record("services --all-heads", "services status httpd --all-heads", "services logs httpd --head head2")
+    await record("logs --all-heads --audit --since 1h", "logs --head head2 -p warning -n 5", "config diff")
 
 
 async def _change_healthy(record: Recorder, one: SiteHead, two: SiteHead) -> None:
@@ -120,6 +121,7 @@ async def _lose_head(record: Recorder, one: SiteHead, two: SiteHead, three: Site
     await wait_for_state(one, three.uid, "down")
     await wait_for(lambda: one.records.has_quorum)
     await record("status", "status --all-heads", "status --head head2", "status --head head3", "doctor --head head2")
+    await record("logs --all-heads", "logs --head head3", "config diff")
     await record("heads", "heads down", "heads show head3", "heads ok-to-stop", "heads evict --down --dry-run")
     await record("services --all-heads", "services restart httpd --all-heads --rolling", "images", "files missing")
     await record("images set compute --wait", "bootconfigs show node")

@@ -44,7 +44,8 @@ class SiteHead(ClusterHead):
     def __init__(self, directory: Path, number: int, addresses: Sequence[str]) -> None:
         super().__init__(directory, number, addresses)
         (self.directory / "boot").mkdir()
-        extend_config(self.config, f"[boot]\ndirectory = {self.directory}/boot\n")
+        differing = "[database]\nbackups = 9\n" if number == 2 else ""
+        extend_config(self.config, f"[boot]\ndirectory = {self.directory}/boot\n{differing}")
         mode = replace(self.live.mode, host_name=f"head{number}", absent_parts=frozenset({"static files"}))
         self.live = LiveConfig(load(self.config, {}), mode)
 

@@ -1,0 +1,194 @@
+"""cw-headctl logs for other heads, and for an operator who may not read the journal: the agents send the lines."""
+
+import heapq
+import json
+import queue
+import re
+import subprocess
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import cache, partial
+from typing import NamedTuple
+
+from agent.base.text.head_names import name_heads
+from agent.ctl.client.api import decode
+from agent.ctl.client.event_stream import read_events
+from agent.ctl.client.head_lookup import request_roster
+from agent.ctl.client.old_heads import TOO_OLD, explain_old_head
+from agent.ctl.commands.shared.journal_entries import JournalEntry, format_entry
+from agent.ctl.commands.shared.options import Arguments
+from agent.ctl.display.errors import CliError, ExitStatus
+from agent.ctl.display.formats import sanitize
+from agent.ctl.display.output import print_error
+from agent.log.journal_query import DEFAULT_LINES
+from agent.services.wire import READ_JOURNAL
+
+_DOING = "read the journal"
+_QUEUED_LINES = 1000
+"""The most lines of one reader that wait to be printed."""
+_RETRY_DELAY = 3.0
+"""Seconds after which --follow asks a head again."""
+
+
+class _Line(NamedTuple):
+    """`fields` are journald's."""
+
+    head: str
+    fields: dict[str, str]
+
+
+def show_through_agents(arguments: Arguments) -> bool:
+    """Print the lines of the heads, merged by time. Returns whether all have answered.
+
+    Raises CliError. With --all-heads, the error of one head is only printed.
+    """
+    readers = _Readers(arguments)
+    past: Iterable[_Line] = heapq.merge(
+        *(_in_threads(partial(readers.read_past, uid)) for uid in readers.uids),
+        key=lambda line: int(line.fields["__REALTIME_TIMESTAMP"]),
+    )
+    if readers.lines.isdecimal():  # Each head sends so many.
+        past = deque(past, maxlen=int(readers.lines))
+    is_empty = True
+    for line in past:
+        is_empty = False
+        readers.print_line(line)
+    if arguments.follow:
+        for line in _in_threads(*(partial(readers.follow, uid) for uid in readers.uids)):
+            readers.print_line(line)
+    elif is_empty and not arguments.json:
+        print("-- No entries --")
+    return not readers.failures
+
+
+class _Readers:
+    """The journals of the chosen heads. Each is read by a thread of its own."""
+
+    def __init__(self, arguments: Arguments) -> None:
+        self._arguments = arguments
+        self._own_agent = arguments.agent.on(None)
+        self._roster = request_roster(self._own_agent, _DOING)
+        self._names = name_heads(self._roster.members)
+        self._cursors: dict[str, str] = {}
+        """The last line of each head."""
+        self.uids = (
+            sorted(self._roster.heads) if arguments.all_heads else [arguments.agent.head or self._roster.own_uid]
+        )
+        self.lines: str = arguments.lines or ("all" if arguments.since else DEFAULT_LINES)
+        self.failures: dict[str, CliError] = {}
+        """The last error of each head that has not answered since."""
+
+    def read_past(self, uid: str) -> Iterator[_Line]:
+        """Yield the lines that a head has now."""
+        try:
+            yield from self._read(uid, follow=False)
+        except CliError as err:
+            if not self._arguments.all_heads or err.exit_status is ExitStatus.USAGE:
+                raise
+            self._note_failure(uid, err)
+
+    def follow(self, uid: str) -> Iterator[_Line]:
+        """Yield the further lines of a head. After an outage, go on where they ended."""
+        while _may_pass(self.failures.get(uid)):
+            if uid in self.failures:
+                time.sleep(_RETRY_DELAY)
+                if self._is_down(uid):  # Each failed request would be a line in this head's journal.
+                    continue
+            try:
+                yield from self._read(uid, follow=True)
+            except CliError as err:
+                self._note_failure(uid, err)
+
+    def print_line(self, line: _Line) -> None:
+        """Print a line as journalctl does. With --head or --all-heads, it names its head."""
+        arguments = self._arguments
+        name = self._names.get(line.head, line.head) if arguments.head or arguments.all_heads else ""
+        if arguments.json:
+            print(json.dumps(line.fields | ({"head": line.head, "head_name": name} if name else {})), flush=True)
+        else:
+            explanation = _explain(line.fields) if arguments.explain else []
+            print("\n".join([*format_entry(decode(line.fields, JournalEntry), name), *explanation]), flush=True)
+
+    def _read(self, uid: str, *, follow: bool) -> Iterator[_Line]:
+        arguments = self._arguments
+        cursor = self._cursors.get(uid)
+        endpoint = READ_JOURNAL.query(
+            agent=True,
+            follow=follow,
+            cursor=cursor,
+            lines="all" if cursor else self.lines,
+            since=None if cursor else arguments.since or None,
+            services=arguments.unit,
+            priority=arguments.priority,
+            request=arguments.request,
+            peer=arguments.peer,
+            head_uid=arguments.head_uid,
+            audit=arguments.audit,
+            engine=arguments.engine,
+        )
+        agent = self._own_agent if uid == self._roster.own_uid else self._own_agent.on(uid)
+        with explain_old_head(self._roster, uid, _DOING):
+            for event, fields in read_events(agent, endpoint, _DOING):
+                self.failures.pop(uid, None)
+                if event == "done" and follow:
+                    raise CliError(f"cannot {_DOING}: journalctl has ended")
+                if event == "done":
+                    return
+                self._cursors[uid] = fields["__CURSOR"]
+                yield _Line(uid, fields)
+
+    def _note_failure(self, uid: str, err: CliError) -> None:
+        if uid not in self.failures:
+            print_error(self._names.get(uid, uid), err)
+        self.failures[uid] = err
+
+    def _is_down(self, uid: str) -> bool:
+        with suppress(CliError):
+            return bool(request_roster(self._own_agent).members.get(uid, {}).get("state") in ("down", "maintenance"))
+        return True
+
+
+def _may_pass(failure: CliError | None) -> bool:
+    """Return whether a head may answer the next time. A refusal would be repeated."""
+    return failure is None or not (failure.code == TOO_OLD or 400 <= (failure.http_status or 0) < 500)
+
+
+def _in_threads(*readers: Callable[[], Iterator[_Line]]) -> Iterator[_Line]:
+    """Start a thread for each reader, and return their lines as they arrive. A reader's exception is raised there."""
+    arrived = queue.Queue[_Line | Exception | None](_QUEUED_LINES)
+
+    def run(read: Callable[[], Iterator[_Line]]) -> None:
+        try:
+            for line in read():
+                arrived.put(line)
+            arrived.put(None)
+        except Exception as err:  # noqa: BLE001  # The caller's thread raises it.
+            arrived.put(err)
+
+    def receive() -> Iterator[_Line]:
+        for _ in readers:  # Each ends with None.
+            for item in iter(arrived.get, None):
+                if isinstance(item, Exception):
+                    raise item
+                yield item
+
+    for read in readers:
+        threading.Thread(target=run, args=(read,), daemon=True).start()
+    return receive()
+
+
+def _explain(fields: dict[str, str]) -> list[str]:
+    """Return the lines that `journalctl --catalog` adds, from this head's catalog."""
+    text = re.sub(r"@(\w+)@", lambda match: fields.get(match[1], match[1]), _read_catalog(fields.get("MESSAGE_ID", "")))
+    return [sanitize(f"-- {line}") for line in text.strip().splitlines()[1:]]  # The first line has only the ID.
+
+
+@cache
+def _read_catalog(message_id: str) -> str:
+    if not re.fullmatch("[0-9a-f]{32}", message_id):
+        return ""
+    command = ["journalctl", "--dump-catalog", message_id]
+    return subprocess.run(command, capture_output=True, text=True, errors="replace", check=False).stdout
