@@ -119,7 +119,7 @@ class Month:
             she.types(words)
         assert "all well" in she.types("cw-headctl setup")
         she.installed = [one]
-        for words in ("examples=", "nginx-nodes.conf", "nginx-boot.conf", "services reload"):
+        for words in ("examples=", "nginx-nodes.conf", "cp $examples/nginx-boot", "grep -q", "services reload"):
             she.types(words)
         she.skips("mmdebstrap --variant", because="`node` has a tiny system")
         for words in ("mksquashfs node", "images add", "bootconfigs add"):
@@ -269,7 +269,14 @@ class Month:
             because=NOT_RHEL,
         )
         for head in self.all:
-            for words in ("apt-get install", "setup --boot", "examples=", "nginx-nodes.conf", "nginx-boot.conf"):
+            for words in (
+                "apt-get install",
+                "setup --boot",
+                "examples=",
+                "nginx-nodes.conf",
+                "test -e /etc/nginx/nginx",
+                "grep -q",
+            ):
                 she.types(words, head)
             she.types("reload nginx", head)
             add_port(self.run.host(head.name))
@@ -368,7 +375,7 @@ class Month:
         one = self.one
         she.types("files usage")
         she.skips("--recursive", "--overrule", because="test_full_disk.py has the store of the example")
-        she.skips("--recursive builds", because="tests/files/unused/test_ownership.py has the builds")
+        she.skips("install -d", "--recursive builds", "TimeoutStopSec", because="test_timer_for_builds.py runs them")
         she.skips("--dry-run", "--force", "systemctl start", because="test_small_store.py has a refused run")
         assert "Pruned" not in she.types("images prune")
         pruned = she.types("images prune", own={"30d": "1s"})
@@ -484,6 +491,7 @@ class Month:
             assert head.api("POST", "/repos", {"name": "refused"}).status == 503
             self.join(head, she.runs("cw-headctl token --join", one), "--force")
         self.settle(one, two, three)
+        assert "SETTING" in she.types("config diff", status=3)
         she.types("heads evict UID", own={"UID": three.uid})
         self.settle(one, two)
 
@@ -524,7 +532,9 @@ class Month:
             assert "still a member" not in she.types("apt-get purge", head)
             search = ("find", "/etc", "/usr", "/var/lib", "-path", f"*{NAME}*", "-not", "-path", "*/dpkg/*")
             assert head.run(*search).stdout == ""
-        she.types("apt-get remove")
+        for words in ("test -e /etc/nginx", "sed -i", "apt-get remove"):
+            she.types(words)
+        self.one.systemctl("restart", "nginx")
         assert [self.one.path(path).exists() for path in (CONFIG, STATE, "/usr/bin/cw-headctl")] == [True, True, False]
         assert all(list(head.path(STORE).glob("compute.content.*")) for head in self.all)
 
