@@ -79,7 +79,8 @@ def redact_secrets(text: str) -> str:
 
 def mask_settings(settings: Iterable[Setting]) -> list[Setting]:
     """Mask the secrets in the values, such as a token in the URL of a check."""
-    return [setting | {"value": redact_secrets(setting["value"])} for setting in settings]
+    # The query of a DNS check can only be the type of a record.
+    return [one if one["key"] == "dns" else one | {"value": redact_secrets(one["value"])} for one in settings]
 
 
 def redact_findings(text: str, subjects: Iterable[str]) -> str:

@@ -99,7 +99,8 @@ def advise_on_files(closed_directory: Path | None) -> Message:
     """Say how clients get a valid certificate of the site."""
     if closed_directory is None:
         return Message(
-            t"renew the file of [api] certificate, readable for group clusterware-agent; no restart is needed"
+            t"the files of [api] certificate and key must be valid, and readable for group clusterware-agent. "
+            t"Renew them, or correct their group and mode; no restart is needed"
         )
     move = Message(
         t"move the file to /etc/clusterware-head-agent, name it in [api], and run `{ctl('setup', root=True)}`"

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from agent.web.connections.event_streams import WRITE_TIMEOUT
 from tests.demo.throwaway import furnish
 from tests.support.heads.cluster import PORT, STATE, Cluster
 from tests.support.heads.head import UNIT, wait_for
@@ -94,7 +95,10 @@ def test_an_operator_needs_no_access_to_the_journal_and_gets_no_secret(site):
     assert "walnut" not in ctl(one, "logs", "--all-heads", "--json").stdout
 
 
-@pytest.mark.parametrize("option", [("-p", "loud"), ("--since", "soon"), ("-n", "some"), ("--request", "a\nb")])
+@pytest.mark.parametrize(
+    "option",
+    [("-p", "loud"), ("--since", "soon"), ("-n", "some"), ("-n", "9" * 30), ("--request", "a\nb"), ("--unit", "dhcpd")],
+)
 def test_a_wrong_filter_is_one_error_of_usage(site, option):
     assert len(ctl(site.heads[0], "logs", "--all-heads", *option, status=2).stderr.splitlines()) == 1
 
@@ -129,9 +133,9 @@ def test_the_join_and_the_command_show_the_setting_that_differs(site):
 
 
 @contextmanager
-def following(head):
-    """Follow the audit lines of all heads. Yields a function that waits for a text."""
-    argv = head.argv("sh", "-c", "exec cw-headctl logs --all-heads --audit --follow -n 0 > /root/followed 2>&1")
+def following(head, options="--audit"):
+    """Follow some lines of all heads. Yields a function that waits for a text."""
+    argv = head.argv("sh", "-c", f"exec cw-headctl logs --all-heads {options} --follow -n 0 > /root/followed 2>&1")
     output = head.write("/root/followed", "")
 
     def wait_for_text(text):
@@ -150,8 +154,9 @@ def test_a_head_that_is_away_is_named_and_followed_again_when_it_is_back(site):
     with following(one) as wait_for_text:
         for head in site.heads:
             wait_for(lambda head=head: head.run("pgrep", "-f", "journalctl.*--follow", check=False).stdout, "a reader")
-        add_repo(three, "before")
+        add_repo(two, "before")
         wait_for_text("repository before")
+        one.run("cw-headctl", "heads", "maintenance", "head3", "--for", "1h")
         three.systemctl("stop", "clusterware-head-agent.socket", UNIT)
         wait_for_text("head3: cannot read the journal")
 
@@ -164,8 +169,37 @@ def test_a_head_that_is_away_is_named_and_followed_again_when_it_is_back(site):
         add_repo(two, "meanwhile")
         wait_for_text("repository meanwhile")
         three.systemctl("start", "clusterware-head-agent.socket", UNIT)
-        site.settled(seconds=60)
+        wait_for(lambda: three.api("POST", "/repos", {"name": "missed"}).status == 201, "head3 to write")
+        wait_for_text("head3: it answers again")
         add_repo(three, "afterwards")
         printed = wait_for_text("repository afterwards")
+    one.run("cw-headctl", "heads", "maintenance", "head3", "--end")
+    site.settled(seconds=60)
+    assert len(re.findall("Change applied: .* repository missed", printed)) == 1
     assert printed.count("repository before") == 1
     assert printed.count("cannot read the journal") == 1
+
+
+def test_the_first_line_of_a_head_is_printed_although_its_agent_has_restarted(site):
+    one, two, _ = site.heads
+    with following(one, "--priority crit") as wait_for_text:
+        wait_for(lambda: two.run("pgrep", "-f", "journalctl.*crit.*--follow", check=False).stdout, "a reader")
+        two.systemctl("stop", "clusterware-head-agent.socket", UNIT)
+        two.run("sh", "-c", "echo meanwhile | systemd-cat -p crit -t cw-headctl sh -c 'cat; sleep 1'")
+        two.systemctl("start", "clusterware-head-agent.socket", UNIT)
+        assert wait_for_text(": meanwhile").count(": meanwhile") == 1
+    site.settled(seconds=60)
+
+
+def test_a_reader_that_waits_loses_no_line(site):
+    """A pager reads nothing for longer than an agent keeps a stream."""
+    one, two, _ = site.heads
+    for head in (one, two):
+        head.run("sh", "-c", "seq -f 'flood %g' 3000 | systemd-cat -t cw-headctl sh -c 'cat; sleep 1'")
+    wait_for(lambda: "flood 3000" in two.run("journalctl", "-t", "cw-headctl", "-n", "1").stdout, "the lines")
+    read_late = f"set -o pipefail; cw-headctl logs --all-heads -n all | (sleep {WRITE_TIMEOUT + 5}; cat)"
+
+    done = one.run(*AS_OPERATOR, "bash", "-c", read_late)
+
+    for head in (one, two):
+        assert re.findall(rf" {head.name} .*: flood (\d+)", done.stdout) == [str(n) for n in range(1, 3001)]

@@ -127,7 +127,7 @@ LIMITS = {
     "value in a line of the journal": MAX_VALUE_LENGTH,
     "actions in one request for services": action_request._MAX_ACTIONS,
     "patterns in one request for services": selection._MAX_PATTERNS,
-    "readers of a service's journal through the agent": journal_streams.MAX_READERS,
+    "readers of the journal through the agent": journal_streams.MAX_READERS,
     "file with a token": token_file.MAX_BYTES,
     "responses of the platform in one scan": (
         platform_answers.MAX_BYTES,

@@ -491,7 +491,7 @@ class Month:
             assert head.api("POST", "/repos", {"name": "refused"}).status == 503
             self.join(head, she.runs("cw-headctl token --join", one), "--force")
         self.settle(one, two, three)
-        assert "SETTING" in she.types("config diff", status=3)
+        assert "No setting differs between 3 heads." in she.types("config diff")
         she.types("heads evict UID", own={"UID": three.uid})
         self.settle(one, two)
 

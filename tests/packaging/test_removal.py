@@ -1,6 +1,5 @@
 """Removing and purging the package."""
 
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -8,8 +7,7 @@ import pytest
 
 from tests.support.booted.installing import NAME, SOCKET_UNIT, active, dpkg, platform
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster
-from tests.support.heads.head import CONFIG, SOCKET, UNIT, wait_for
+from tests.support.heads.head import CONFIG, SOCKET, UNIT
 
 pytestmark = pytest.mark.release
 
@@ -159,23 +157,3 @@ def test_a_purge_keeps_the_keys_of_a_cluster_member(shared: Head, current: Path)
     assert head.path(f"{STATE}/ca.key").exists()
     owners = head.run("find", STATE, "!", "-user", "clusterware-agent").stdout
     assert owners == ""
-
-
-def test_the_removal_from_one_of_two_heads_prints_the_command_that_lets_the_other_go_on(bare, current):
-    kept, removed = heads = bare.boot_all("kept", "removed")
-    for head in heads:
-        platform(head)
-        dpkg(head, current)
-    cluster = Cluster(bare, [kept])
-    cluster.join(removed)
-    cluster.settled()
-
-    output = removed.run("dpkg", "--remove", NAME).stderr
-
-    assert "it loses its quorum, and refuses all changes" in output
-    wait_for(lambda: kept.api("POST", "/repos", {"name": "refused"}).status == 503, "the quorum to end")
-    kept.run("sh", "-c", f"{re.search('cw-headctl heads evict.*', output)[0]} --yes")
-    assert kept.api("POST", "/repos", {"name": "written"}).status == 201
-    for head in heads:
-        head.crash()
-    bare.shut_down_all(heads)

@@ -32,6 +32,13 @@ class Roster:
         self.problem: str | None = reply.raw_meta.get("problem")
         """Why this head is no longer a member."""
         self.has_quorum = reply.stale_seconds is None
+        self._heartbeat_timeout: float = reply.raw_meta.get("timeout", 0.0)
+
+    def is_away(self, uid: str) -> bool:
+        """Return whether another member is down, or is in maintenance and silent."""
+        member = self.members.get(uid, {})
+        is_heard = any(age < self._heartbeat_timeout for age in (member.get("heard_by") or {}).values())
+        return uid != self.own_uid and member.get("state") in ("down", "maintenance") and not is_heard
 
 
 def request_roster(agent: AgentEndpoint, doing: Text = "list the heads", timeout: float = DEFAULT_TIMEOUT) -> Roster:

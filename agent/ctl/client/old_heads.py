@@ -16,9 +16,7 @@ _REFUSALS = ("local-only", "unknown-parameter")
 @contextmanager
 def explain_old_head(roster: Roster, uid: str, doing: str) -> Iterator[None]:
     """Raise CliError for such a head. If its version is known, it is not asked, because it would log a warning."""
-    too_old = CliError(
-        Message(t"cannot {doing}: its agent is too old. Upgrade it, or run the command on that head"), code=TOO_OLD
-    )
+    too_old = CliError(Message(t"cannot {doing}: its agent is too old. Upgrade it, or look on that head"), code=TOO_OLD)
     if roster.members.get(uid, {}).get("version") == _OLD_VERSION:
         raise too_old
     try:

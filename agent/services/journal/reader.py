@@ -24,6 +24,8 @@ from agent.services.journal.invocations import ENTRY_FIELDS
 from agent.web.connections.event_streams import MAX_EVENT_BYTES
 
 LINE_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
+_BATCH_BYTES = 2**16
+"""A thread and a write for each line would cost more than the line itself."""
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
 
 
@@ -48,8 +50,8 @@ async def read_matching(matches: Sequence[str], lines: int) -> list[dict[str, st
 async def _read_all(command: Sequence[str]) -> list[dict[str, str]]:
     entries = []
     async with run_journalctl(command, (*LINE_FIELDS, *ENTRY_FIELDS)) as output:
-        while entry := await next_entry(output):
-            entries.append(entry)
+        while batch := await next_entries(output):
+            entries += batch
     return entries
 
 
@@ -96,14 +98,16 @@ async def run_journalctl(
             await process.communicate()
 
 
-async def next_entry(output: asyncio.StreamReader, timeout: float | None = None) -> dict[str, str] | None:
-    """Return the next entry, or None at the end. Raises TimeoutError, DependencyFailed."""
+async def next_entries(output: asyncio.StreamReader, timeout: float | None = None) -> list[dict[str, str]]:
+    """Return the entries that have arrived, or none at the end. Raises TimeoutError, DependencyFailed."""
     try:
         async with asyncio.timeout(timeout):
-            line = await output.readline()
-        if not line:
-            return None
-        return await asyncio.to_thread(parse_entry, line)
+            data = await output.read(_BATCH_BYTES)
+        if not data:
+            return []
+        if not data.endswith(b"\n"):
+            data += await output.readline()
+        return await asyncio.to_thread(list, map(parse_entry, data.splitlines()))
     except (ValueError, *JSON_ERRORS) as err:
         raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
 

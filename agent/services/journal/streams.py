@@ -14,7 +14,7 @@ from agent.log.journal_query import (
     select_newest,
     unit_journal_command,
 )
-from agent.services.journal.reader import LINE_FIELDS, check_readable, next_entry, run_journalctl
+from agent.services.journal.reader import LINE_FIELDS, check_readable, next_entries, run_journalctl
 from agent.web.connections.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, Chunks, encode_event
 
 MAX_READERS = 8
@@ -58,15 +58,15 @@ class JournalStreams:
 
     async def _stream(self, command: Sequence[str], fields: Sequence[str] | None) -> Chunks:
         async with self._slots, run_journalctl(command, fields) as output:
-            while event := await _next_event(output):
-                yield event
+            while events := await _next_events(output):
+                yield events
         yield encode_event("done", {})
 
 
-async def _next_event(output: asyncio.StreamReader) -> bytes:
-    """The event for the next line, or a comment if none comes for some time. Empty at the end."""
+async def _next_events(output: asyncio.StreamReader) -> bytes:
+    """The events for the next lines, or a comment if none comes for some time. Empty at the end."""
     try:
-        entry = await next_entry(output, KEEP_ALIVE_INTERVAL)
+        entries = await next_entries(output, KEEP_ALIVE_INTERVAL)
     except TimeoutError:
         return KEEP_ALIVE_COMMENT
-    return encode_event("line", entry) if entry else b""
+    return b"".join(encode_event("line", entry) for entry in entries)

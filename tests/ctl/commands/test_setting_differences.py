@@ -4,7 +4,7 @@ import pytest
 
 from agent.config import load
 from agent.config.description import describe
-from agent.ctl.commands.shared.setting_differences import HeadSettings, find_differences
+from agent.ctl.commands.shared.setting_differences import HeadSettings, find_differences, find_masked
 from agent.doctor.support_data import mask_settings
 
 
@@ -47,6 +47,7 @@ def test_what_means_the_same_or_belongs_to_one_head_is_left_out(compare, one, tw
     [
         ("[services]\npatterns = nginx", "", "services.patterns"),
         ("[heads]\nnetwork = 10.0.0.0/24", "", "heads.network"),
+        ("[check named]\ndns = localhost/a?type=SOA", "[check named]\ndns = localhost/a?type=A", "check named.dns"),
         ("[check dhcpd]\ntcp = 10.0.0.1:647", "[check dhcpd]\ntcp = 10.0.0.2:648", "check dhcpd.tcp"),
         ("[boot]\nurl = http://10.0.0.10/boot", "[boot]\nurl = http://10.0.0.20/boot", "boot.url"),
     ],
@@ -58,6 +59,17 @@ def test_any_other_difference_is_shown(compare, one, two, name):
 def test_a_missing_check_shows_only_the_keys_that_are_set_and_no_secret(compare):
     found = compare("[check web]\nhttp = http://localhost/?token=walnut\nrestart = yes", "")
     assert found == {"check web.http": ["http://localhost/?token=***", None], "check web.restart": ["yes", None]}
+
+
+def test_a_setting_whose_mask_may_hide_a_difference_is_named():
+    def make_head(url):
+        return HeadSettings(mask_settings([{"section": "check web", "key": "http", "value": url, "origin": "file"}]))
+
+    heads = {"1": make_head("http://localhost/?service=web"), "2": make_head("http://localhost/?service=db")}
+
+    assert find_differences(heads) == []
+    assert find_masked(heads, []) == [("check web", "http")]
+    assert find_masked({"1": heads["1"], "2": make_head("http://localhost/")}, []) == []
 
 
 def test_a_witness_is_compared_only_in_what_it_uses(compare):

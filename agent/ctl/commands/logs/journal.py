@@ -49,7 +49,7 @@ def _show_without_access(arguments: Arguments) -> None:
     try:
         show_through_agents(arguments)
     except CliError as err:
-        if err.exit_status is ExitStatus.USAGE:
+        if err.exit_status not in (ExitStatus.UNREACHABLE, ExitStatus.DENIED):
             raise
         raise CliError(Message(t"cannot read the journal: {MAY_NOT_READ}"), ExitStatus.DENIED) from None
 

@@ -10,20 +10,23 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache, partial
 from typing import NamedTuple
 
 from agent.base.text.head_names import name_heads
 from agent.ctl.client.api import decode
+from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.event_stream import read_events
 from agent.ctl.client.head_lookup import request_roster
 from agent.ctl.client.old_heads import TOO_OLD, explain_old_head
+from agent.ctl.client.service_lookup import UnknownServiceError, get_services
 from agent.ctl.commands.shared.journal_entries import JournalEntry, format_entry
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import sanitize
 from agent.ctl.display.output import print_error
-from agent.log.journal_query import DEFAULT_LINES
+from agent.log.journal_query import DEFAULT_LINES, is_line_count
 from agent.services.wire import READ_JOURNAL
 
 _DOING = "read the journal"
@@ -31,6 +34,8 @@ _QUEUED_LINES = 1000
 """The most lines of one reader that wait to be printed."""
 _RETRY_DELAY = 3.0
 """Seconds after which --follow asks a head again."""
+_LOOKUP_TIMEOUT = 5.0
+"""Seconds for the services of a head."""
 
 
 class _Line(NamedTuple):
@@ -50,12 +55,14 @@ def show_through_agents(arguments: Arguments) -> bool:
         *(_in_threads(partial(readers.read_past, uid)) for uid in readers.uids),
         key=lambda line: int(line.fields["__REALTIME_TIMESTAMP"]),
     )
-    if readers.lines.isdecimal():  # Each head sends so many.
+    if readers.lines != "all" and is_line_count(readers.lines):  # Each head sends so many.
         past = deque(past, maxlen=int(readers.lines))
     is_empty = True
     for line in past:
         is_empty = False
         readers.print_line(line)
+    if is_empty and arguments.unit is not None:
+        readers.check_service(arguments.unit)
     if arguments.follow:
         for line in _in_threads(*(partial(readers.follow, uid) for uid in readers.uids)):
             readers.print_line(line)
@@ -74,6 +81,7 @@ class _Readers:
         self._names = name_heads(self._roster.members)
         self._cursors: dict[str, str] = {}
         """The last line of each head."""
+        self._start = f"@{time.time():.6f}"
         self.uids = (
             sorted(self._roster.heads) if arguments.all_heads else [arguments.agent.head or self._roster.own_uid]
         )
@@ -83,8 +91,9 @@ class _Readers:
 
     def read_past(self, uid: str) -> Iterator[_Line]:
         """Yield the lines that a head has now."""
+        lines = "1" if self.lines == "0" else self.lines  # That line is not printed, but gives a cursor.
         try:
-            yield from self._read(uid, follow=False)
+            yield from self._read(uid, lines, self._arguments.since, follow=False)
         except CliError as err:
             if not self._arguments.all_heads or err.exit_status is ExitStatus.USAGE:
                 raise
@@ -93,14 +102,34 @@ class _Readers:
     def follow(self, uid: str) -> Iterator[_Line]:
         """Yield the further lines of a head. After an outage, go on where they ended."""
         while _may_pass(self.failures.get(uid)):
-            if uid in self.failures:
-                time.sleep(_RETRY_DELAY)
-                if self._is_down(uid):  # Each failed request would be a line in this head's journal.
-                    continue
+            if uid not in self.failures:
+                with suppress(CliError):  # The agent may only restart. If not, the next request says why.
+                    yield from self._read(uid, "all", self._start, follow=True)
+            time.sleep(_RETRY_DELAY)
+            if uid in self.failures and self._is_away(uid):  # Each failed request is a line in this head's journal.
+                continue
             try:
-                yield from self._read(uid, follow=True)
+                yield from self._read(uid, "all", self._start, follow=False)
             except CliError as err:
                 self._note_failure(uid, err)
+            else:
+                if self.failures.pop(uid, None):
+                    print_error(self._names.get(uid, uid), "it answers again")
+
+    def check_service(self, name: str) -> None:
+        """Raise CliError if none of the heads has a service of this name."""
+        unknown = None
+        for uid in self.uids:
+            try:
+                get_services(replace(self._choose_agent(uid), timeout=_LOOKUP_TIMEOUT), [name], "show the lines of")
+            except UnknownServiceError as err:
+                unknown = unknown or CliError(err.message, ExitStatus.USAGE, code=err.code)
+            except CliError:  # That head may have it.
+                return
+            else:
+                return
+        if unknown:
+            raise unknown
 
     def print_line(self, line: _Line) -> None:
         """Print a line as journalctl does. With --head or --all-heads, it names its head."""
@@ -112,15 +141,28 @@ class _Readers:
             explanation = _explain(line.fields) if arguments.explain else []
             print("\n".join([*format_entry(decode(line.fields, JournalEntry), name), *explanation]), flush=True)
 
-    def _read(self, uid: str, *, follow: bool) -> Iterator[_Line]:
+    def _read(self, uid: str, lines: str, since: str | None, *, follow: bool) -> Iterator[_Line]:
+        """Ask again as long as lines come. An agent ends a stream that waits, as for a pager or a busier head."""
+        while True:
+            cursor = self._cursors.get(uid)
+            try:
+                yield from self._request(uid, lines, since, follow=follow)
+            except CliError:
+                if self._cursors.get(uid) == cursor:
+                    raise
+            else:
+                return
+
+    def _request(self, uid: str, lines: str, since: str | None, *, follow: bool) -> Iterator[_Line]:
+        """`lines` and `since` count only until a head has sent its first line."""
         arguments = self._arguments
         cursor = self._cursors.get(uid)
         endpoint = READ_JOURNAL.query(
             agent=True,
             follow=follow,
             cursor=cursor,
-            lines="all" if cursor else self.lines,
-            since=None if cursor else arguments.since or None,
+            lines="all" if cursor else lines,
+            since=None if cursor else since or None,
             services=arguments.unit,
             priority=arguments.priority,
             request=arguments.request,
@@ -129,25 +171,24 @@ class _Readers:
             audit=arguments.audit,
             engine=arguments.engine,
         )
-        agent = self._own_agent if uid == self._roster.own_uid else self._own_agent.on(uid)
         with explain_old_head(self._roster, uid, _DOING):
-            for event, fields in read_events(agent, endpoint, _DOING):
-                self.failures.pop(uid, None)
-                if event == "done" and follow:
-                    raise CliError(f"cannot {_DOING}: journalctl has ended")
+            for event, fields in read_events(self._choose_agent(uid), endpoint, _DOING):
                 if event == "done":
                     return
                 self._cursors[uid] = fields["__CURSOR"]
                 yield _Line(uid, fields)
+
+    def _choose_agent(self, uid: str) -> AgentEndpoint:
+        return self._own_agent if uid == self._roster.own_uid else self._own_agent.on(uid)
 
     def _note_failure(self, uid: str, err: CliError) -> None:
         if uid not in self.failures:
             print_error(self._names.get(uid, uid), err)
         self.failures[uid] = err
 
-    def _is_down(self, uid: str) -> bool:
+    def _is_away(self, uid: str) -> bool:
         with suppress(CliError):
-            return bool(request_roster(self._own_agent).members.get(uid, {}).get("state") in ("down", "maintenance"))
+            return request_roster(self._own_agent).is_away(uid)
         return True
 
 

@@ -11,7 +11,7 @@ from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster, request_roster
 from agent.ctl.client.old_heads import explain_old_head
 from agent.ctl.client.parallel import run_in_parallel
-from agent.ctl.commands.shared.setting_differences import Difference, HeadSettings, find_differences
+from agent.ctl.commands.shared.setting_differences import Difference, HeadSettings, find_differences, find_masked
 from agent.ctl.display.blocks import Block, Diagnostic, Table, Verbatim
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.formats import format_count, natural_key
@@ -28,6 +28,8 @@ class Comparison(NamedTuple):
     names: Mapping[str, str]
     """Of all heads that were asked, in the order of the columns."""
     differences: Sequence[Difference]
+    masked: Sequence[tuple[str, str]]
+    """The section and the key of each setting that was compared only without its secrets."""
     failures: Mapping[str, CliError]
 
     def as_json(self) -> dict[str, object]:
@@ -35,6 +37,7 @@ class Comparison(NamedTuple):
         return {
             "heads": self.names,
             "differences": [difference._asdict() for difference in self.differences],
+            "masked": [{"section": section, "key": key} for section, key in self.masked],
             "failed": {uid: str(failure.reason) for uid, failure in self.failures.items()},
         }
 
@@ -46,9 +49,12 @@ def compare_heads(agent: AgentEndpoint) -> Comparison:
     all_names = name_heads(roster.members)
     uids = sorted(all_names.keys() - without_agent, key=lambda uid: natural_key(all_names[uid]))
     answers = run_in_parallel(lambda uid: _request_settings(agent, roster, uid), uids)
+    settings = {uid: one for uid, one in answers.items() if isinstance(one, HeadSettings)}
+    differences = find_differences(settings)
     return Comparison(
         names={uid: all_names[uid] for uid in uids},
-        differences=find_differences({uid: one for uid, one in answers.items() if isinstance(one, HeadSettings)}),
+        differences=differences,
+        masked=find_masked(settings, differences),
         failures={uid: one for uid, one in answers.items() if isinstance(one, CliError)},
     )
 
@@ -77,6 +83,8 @@ def render_comparison(comparison: Comparison) -> Iterator[Block]:
         yield f"No setting differs between {format_count(len(names), 'head')}."
     elif not comparison.failures:
         yield "There is no other head to compare with."
+    for section, key in comparison.masked:
+        yield Verbatim(f"[{section}] {key} may have a secret, such as the query of a URL. That part was not compared.")
     for uid, failure in comparison.failures.items():
         yield Diagnostic(Message(t"{comparison.names[uid]} was not compared: {failure.reason}"))
 

@@ -1,6 +1,7 @@
 """Finds the settings in which the heads differ, apart from those that belong to one head. Pure."""
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -51,6 +52,14 @@ def find_differences(heads: Mapping[str, HeadSettings]) -> list[Difference]:
         if len(as_written) > 1 and len(as_meant) > 1:
             differences.append(Difference(section, key, values))
     return differences
+
+
+def find_masked(heads: Mapping[str, HeadSettings], differences: Iterable[Difference]) -> list[_Name]:
+    """Return the other settings that may differ, because a part of them is masked on several heads."""
+    settings = (setting for head in heads.values() for setting in head.settings)
+    counts = Counter((setting["section"], setting["key"]) for setting in settings if "***" in setting["value"])
+    shown = {(difference.section, difference.key) for difference in differences}
+    return [name for name, count in counts.items() if count > 1 and name not in shown]
 
 
 def _are_defaults(settings: Iterable[Setting]) -> bool:
