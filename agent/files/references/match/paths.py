@@ -1,7 +1,24 @@
-"""The rule that looks a word up as a path. It is quick, and the only one whose edges can be certain."""
+"""The rule that looks a word up as a path. It is quick, and the only one whose edges can be certain.
+
+The agent does not know the root of the server that a word is for, so it tries several candidates, the best first.
+In the store `/srv/images`:
+
+| rule | the word | a candidate |
+|---|---|---|
+| `_list_above_text` | `../a.img` in `ks/el9/n1.ks` | `ks/a.img` |
+| `_list_after_store_name` | `/srv/images/el9/a.img` | `el9/a.img` |
+| `_list_near_text` | `el9/a.img` in `tftp/menus/n1` | `tftp/el9/a.img` |
+| the whole path | `el9/a.img` | `el9/a.img` |
+| `_list_below_inner_root` | `el9/a.img` | `www/el9/a.img` |
+| `_list_ends` | `/pub/el9/a.img` | `el9/a.img` |
+
+Each candidate that the index knows is a match. None is certain after one that exists, so put a new rule in
+`_iter_candidates` after all that are better evidence.
+"""
 
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import NamedTuple
 
 from agent.files.objects.filename_fields import list_suffixes
@@ -37,12 +54,22 @@ class Lookup(NamedTuple):
 _NOTHING = Lookup()
 
 
+class _Certainty(Enum):
+    """Whether a candidate can give a certain edge. Otherwise its edge is a guess."""
+
+    NEVER = auto()
+    FOR_FILE = auto()
+    FOR_FILE_OR_DIRECTORY = auto()
+
+    def covers(self, *, is_directory: bool) -> bool:
+        return self is _Certainty.FOR_FILE_OR_DIRECTORY or (self is _Certainty.FOR_FILE and not is_directory)
+
+
 class _Candidate(NamedTuple):
     """A path of the store that a word can mean."""
 
     path: str
-    is_certain_file: bool = True
-    is_certain_directory: bool = True
+    certainty: _Certainty
     is_whole: bool = True
     """No part of the word was dropped, but the host or the path of the store."""
 
@@ -76,7 +103,7 @@ class PathRule:
         if "*" in path:
             return []
         nearby = (join(base, _strip(path)) for base in place.bases)
-        return [*self._list_above(path, place), *nearby, *list_suffixes(path)]
+        return [*self._list_above_text(path, place), *nearby, *list_suffixes(path)]
 
     def look_up(self, word: Word, place: Place = NO_PLACE) -> Lookup:
         """Return what a word names. Candidates are certain up to the first one that exists."""
@@ -86,7 +113,7 @@ class PathRule:
         matches = []
         is_file = False
         is_directory = False
-        for path in dict.fromkeys((word.path, compose(word.path))):
+        for path in dict.fromkeys((word.path, compose(word.path))):  # An editor may have decomposed its accents.
             may_be_certain = word.may_be_certain
             for candidate in self._iter_candidates(word, path, place):
                 match = self._match(word, path, candidate, may_be_certain=may_be_certain)
@@ -96,9 +123,10 @@ class PathRule:
                 may_be_certain &= not self._index.exists(candidate.path)
                 is_file |= candidate.is_whole and self._index.is_file(candidate.path)
                 is_directory |= candidate.is_whole and self._index.is_directory(candidate.path)
-        return Lookup(matches, is_file, is_directory) if matches else _NOTHING
+        return Lookup(matches, is_file=is_file, is_directory=is_directory) if matches else _NOTHING
 
     def _match(self, word: Word, path: str, candidate: _Candidate, *, may_be_certain: bool) -> Match | None:
+        """Return what the index has at a candidate. `path` is the word's."""
         paths = self._index.look_up(candidate.path)
         if not paths:
             return None
@@ -106,49 +134,65 @@ class PathRule:
         is_directory = any(found in self._index.subdirectories for found in paths)
         if is_directory and not is_path and not word.may_be_directory:
             return None
-        is_certain = may_be_certain and (candidate.is_certain_directory if is_directory else candidate.is_certain_file)
+        is_certain = may_be_certain and candidate.certainty.covers(is_directory=is_directory)
+        # The start of a word that fits nothing in the store may have a secret, such as a token.
+        has_dropped_start = len(_strip(path)) > len(candidate.path)
         return Match(
-            path if len(_strip(path)) <= len(candidate.path) else candidate.path,
-            frozenset(paths),
-            Strength.CERTAIN if is_certain else Strength.GUESS,
-            Reach.ALL_TEXTS if is_path else Reach.BOOT_FILES,
+            spelling=candidate.path if has_dropped_start else path,
+            paths=frozenset(paths),
+            strength=Strength.CERTAIN if is_certain else Strength.GUESS,
+            reach=Reach.ALL_TEXTS if is_path else Reach.BOOT_FILES,
             is_explicit=is_certain if is_directory else is_path and word.may_be_certain,
             is_by_name=word.may_be_certain and not is_directory,
         )
 
     def _iter_candidates(self, word: Word, path: str, place: Place) -> Iterator[_Candidate]:
         """Yield the best first. A path that the index only knows of, such as one in the trash, hides no other."""
-        index = self._index
-        above = self._list_above(path, place)
-        yield from map(_Candidate, above)
+        above = self._list_above_text(path, place)
+        yield from (_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in above)
         plain = _strip(path)
-        if not plain or any(map(index.exists, above)):
+        if not plain or self._has_existing(above):
             return
+
         whole, *ends = list_suffixes(plain)
-        in_store = [end for end in ends if name_of(parent_of(plain.removesuffix(end))) == self._store_name]
-        yield from map(_Candidate, in_store)
+        in_store = self._list_after_store_name(plain, ends)
+        yield from (_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in in_store)
+        # A word with the name of the store has said what it means. All else is a guess.
+        certainty = _Certainty.NEVER if in_store else self._judge_host(word.host)
 
-        is_url = may_be_head(word.host, self._heads) and not in_store
-        is_ours = is_url or (word.host is None and not in_store)
-        first, slash, rest = plain.partition("/")
-        nearby = [join(base, plain) for base in place.bases if first in index.names_in(base)]
-        for candidate in (*nearby, whole):
-            yield _Candidate(candidate, is_ours, is_url)
+        nearby = self._list_near_text(plain, place)
+        yield from (_Candidate(found, certainty) for found in nearby)
+        yield _Candidate(whole, certainty)
+        if "/" in word.text and not self._has_existing(nearby):
+            yield from self._list_below_inner_root(plain, certainty)
+        if not self._has_existing(in_store):
+            yield from _list_ends([end for end in ends if end not in in_store], certainty)
 
-        if "/" in word.text and not any(map(index.exists, nearby)):  # The root of a server is in the store.
-            inner = [start + slash + rest for start in index.by_name.get(first, ()) if start != first]
-            inner = list(filter(index.look_up, inner))
-            best = list(filter(index.exists, inner)) or inner
-            for candidate in inner:
-                is_unique = best == [candidate]
-                yield _Candidate(candidate, is_ours and is_unique, is_url and is_unique)
+    def _judge_host(self, host: str | None) -> _Certainty:
+        """A path without a host may be a directory of the node, and another host has other files."""
+        if may_be_head(host, self._heads):
+            return _Certainty.FOR_FILE_OR_DIRECTORY
+        return _Certainty.FOR_FILE if host is None else _Certainty.NEVER
 
-        if not any(map(index.exists, in_store)):  # The store is below the root of a server.
-            for end in ends:
-                if end not in in_store:
-                    yield _Candidate(end, is_url or (is_ours and "/" in end), is_url, is_whole=False)
+    def _list_after_store_name(self, path: str, ends: Sequence[str]) -> list[str]:
+        """Return those `ends` of a path that follow a directory with the name of the store."""
+        return [end for end in ends if name_of(parent_of(path.removesuffix(end))) == self._store_name]
 
-    def _list_above(self, path: str, place: Place) -> list[str]:
+    def _list_near_text(self, path: str, place: Place) -> list[str]:
+        """Return the path from each directory at or above the text that has its first part."""
+        first = path.partition("/")[0]
+        return [join(base, path) for base in place.bases if first in self._index.names_in(base)]
+
+    def _list_below_inner_root(self, path: str, certainty: _Certainty) -> list[_Candidate]:
+        """The root of a server may be any directory of the store. If several fit, none is certain."""
+        first, slash, rest = path.partition("/")
+        starts = (start for start in self._index.by_name.get(first, ()) if start != first)
+        known = list(filter(self._index.look_up, (start + slash + rest for start in starts)))
+        best = list(filter(self._index.exists, known)) or known
+        return [_Candidate(found, certainty if best == [found] else _Certainty.NEVER) for found in known]
+
+    def _list_above_text(self, path: str, place: Place) -> list[str]:
+        """Return where a path that begins with `../` leads from the directories of its text."""
         if not path.startswith("../"):
             return []
         directories = place.directories
@@ -160,8 +204,18 @@ class PathRule:
     def _go_up(self, directories: Sequence[str]) -> list[str]:
         return list(dict.fromkeys(parent for path in directories for parent in self._index.parents_of(path)))
 
+    def _has_existing(self, paths: Sequence[str]) -> bool:
+        return any(map(self._index.exists, paths))
+
+
+def _list_ends(ends: Sequence[str], certainty: _Certainty) -> list[_Candidate]:
+    """The store may be below the root of a server. A bare name is certain only after the host of a head."""
+    for_bare_name = _Certainty.NEVER if certainty is _Certainty.FOR_FILE else certainty
+    return [_Candidate(end, certainty if "/" in end else for_bare_name, is_whole=False) for end in ends]
+
 
 def _strip(path: str) -> str:
+    """Return a path without each leading `/` and `../`."""
     while path.startswith(("/", "../")):
         path = path.partition("/")[2]
     return path
