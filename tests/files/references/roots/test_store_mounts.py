@@ -157,7 +157,7 @@ async def test_the_worked_example_of_the_walk(head, mount):  # noqa: F811
         ln -s $STORE/el9/vmlinuz; ln -s $STORE/ds site; ln -s $TOP/mnt/dvd/EFI/BOOT uefi""")
 
     async def attempt(work, path):
-        work(path)
+        return work(path)
 
     locator = StoreLocator([str(head.store)], Path("/proc/self/mountinfo").read_bytes())
     listing = await walk_places(attempt, locator, head.live.mode, ["/srv/tftp"], None, None)
