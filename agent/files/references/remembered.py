@@ -1,6 +1,6 @@
 """What a search saves of its graph, for the next search and for the other heads. Pure."""
 
-from collections.abc import Container, Set
+from collections.abc import Container
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
@@ -40,7 +40,7 @@ def is_in_store(index: StoreIndex, name: str) -> bool:
     return any(index.files_named(path) or any(map(index.files.get, index.walk(path))) for path in paths)
 
 
-def list_own_texts(graph: Graph, shared: Set[Source], layout: Layout) -> list[KnownText]:
+def list_own_texts(graph: Graph, shared: set[Source], layout: Layout) -> list[KnownText]:
     """Return this head's texts. `shared` are the roots that all heads have."""
     private = _find_private_texts(graph, shared, layout)
     known = []
@@ -57,13 +57,16 @@ def list_own_texts(graph: Graph, shared: Set[Source], layout: Layout) -> list[Kn
     return known
 
 
-def _find_private_texts(graph: Graph, shared: Set[Source], layout: Layout) -> set[Source]:
+def _find_private_texts(graph: Graph, shared: set[Source], layout: Layout) -> set[Source]:
     """Return the texts that another head must take as roots, because it cannot know what leads to them."""
     # What a host file leads to is no root elsewhere: there, its guesses would become certain.
     own_roots = [root for root, referrer in graph.roots.items() if referrer.kind not in (TEXT_FILE, HOST_FILE)]
-    reached = graph.mark(own_roots).texts if graph.texts else {}
-    private = reached.keys() - graph.mark(shared).texts.keys() if reached else set()
     # A head that lacks a root file system knows only these files of it, and reads them only as a small tree.
-    if sum(map(layout.is_in_rootfs, graph.texts)) > MAX_SMALL_TREE:
+    has_large_rootfs = layout.has_rootfs and sum(map(layout.is_in_rootfs, graph.texts)) > MAX_SMALL_TREE
+    if not graph.texts or (shared.issuperset(own_roots) and not has_large_rootfs):
+        return set()
+    reached = graph.mark(own_roots).texts
+    private = reached.keys() - graph.mark(shared).texts.keys()
+    if has_large_rootfs:
         private.update(text for text in reached if text.is_weak)
     return private

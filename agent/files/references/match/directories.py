@@ -61,6 +61,11 @@ class DirectoryRule:
         self._heads = heads
         self._endings: dict[str, _Ending] = {}
 
+    def may_match(self, word: Word) -> bool:
+        """Return whether a word has no variable, and ends with the name of a directory."""
+        path = word.path
+        return "*" not in path and fold(name_of(path)) in self._directories.by_name
+
     def match(self, word: Word, line: Line) -> Iterator[Match]:
         """Yield the directories that a word without a variable may mean."""
         name = name_of(word.path)

@@ -1,9 +1,12 @@
 """Matches a path against many patterns, in a time that does not depend on their number."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
 _KEY_LENGTH = 8
 """Characters. Longer keys tell more patterns apart, and each length in use costs one pass over a path."""
+_FEW_KEYS = 100
+"""To search a path for so many keys is faster than to look up each of its pieces of that length."""
 
 
 class PathPatterns:
@@ -17,11 +20,13 @@ class PathPatterns:
         self._by_key: dict[str, list[str]] = {}
         for pattern in patterns:
             self._by_key.setdefault(self._choose_key(pattern), []).append(pattern)
-        self._key_lengths = {len(key) for key in self._by_key}
+        counts = Counter(map(len, self._by_key))
+        self._common_lengths = [length for length, count in counts.items() if count > _FEW_KEYS]
+        self._other_keys = [key for key in self._by_key if counts[len(key)] <= _FEW_KEYS]
 
     def find(self, path: str) -> set[str]:
         """Return the patterns that match the whole path."""
-        return {pattern for pattern in self._candidates(path) if matches_pattern(pattern, path)}
+        return {pattern for pattern in self._list_candidates(path) if matches_pattern(pattern, path)}
 
     def _choose_key(self, pattern: str) -> str:
         """Return the piece under which the fewest patterns are filed."""
@@ -33,14 +38,11 @@ class PathPatterns:
                 keys.append(key)
         return min(keys, key=lambda key: len(self._by_key[key]), default="")
 
-    def _candidates(self, path: str) -> Iterator[str]:
-        keys: Iterable[str]
-        if len(self._by_key) < len(path) * len(self._key_lengths):  # There are fewer keys than pieces of the path.
-            keys = filter(path.__contains__, self._by_key)
-        else:
-            keys = (key for length in self._key_lengths for key in self._by_key.keys() & _pieces(path, length))
-        for key in keys:
-            yield from self._by_key[key]
+    def _list_candidates(self, path: str) -> list[str]:
+        end = len(path) + 1
+        pieces = [path[start : start + length] for length in self._common_lengths for start in range(end - length)]
+        keys = [*self._by_key.keys() & pieces, *[key for key in self._other_keys if key in path]]
+        return [pattern for key in keys for pattern in self._by_key[key]]
 
 
 def _pieces(text: str, length: int) -> Iterator[str]:

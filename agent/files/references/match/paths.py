@@ -13,13 +13,14 @@ In the store `/srv/images`:
 | `_list_ends` | `/pub/el9/a.img` | `el9/a.img` |
 
 Each candidate that the index knows is a match. None is certain after one that exists, so put a new rule in
-`_iter_candidates` after all that are better evidence.
+`_list_candidates` after all that are better evidence.
 """
 
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from agent.files.objects.filename_fields import list_suffixes
 from agent.files.references.budget import checkpoint
@@ -43,7 +44,7 @@ class Place:
 NO_PLACE = Place()
 
 
-class Lookup(NamedTuple):
+class Lookup(Struct, frozen=True, gc=False):
     """What a word names as a path. Only a file or a directory at its whole path ends the guessing."""
 
     matches: Sequence[Match] = ()
@@ -65,7 +66,7 @@ class _Certainty(Enum):
         return self is _Certainty.FOR_FILE_OR_DIRECTORY or (self is _Certainty.FOR_FILE and not is_directory)
 
 
-class _Candidate(NamedTuple):
+class _Candidate(Struct, frozen=True, gc=False):
     """A path of the store that a word can mean."""
 
     path: str
@@ -108,14 +109,17 @@ class PathRule:
     def look_up(self, word: Word, place: Place = NO_PLACE) -> Lookup:
         """Return what a word names. Candidates are certain up to the first one that exists."""
         checkpoint()
-        if "*" in word.path and not word.may_be_certain:
+        written = word.path
+        if "*" in written and not word.may_be_certain:
             return _NOTHING
+        if _is_bare_name(word, place) and not self._index.look_up(written):
+            return _NOTHING  # A shortcut for most words: the name itself is the only candidate.
         matches = []
         is_file = False
         is_directory = False
-        for path in dict.fromkeys((word.path, compose(word.path))):  # An editor may have decomposed its accents.
+        for path in dict.fromkeys((written, compose(written))):  # An editor may have decomposed its accents.
             may_be_certain = word.may_be_certain
-            for candidate in self._iter_candidates(word, path, place):
+            for candidate in self._list_candidates(word, path, place):
                 match = self._match(word, path, candidate, may_be_certain=may_be_certain)
                 if match is None:
                     continue
@@ -131,7 +135,7 @@ class PathRule:
         if not paths:
             return None
         is_path = "/" in word.text or word.host is not None
-        is_directory = any(found in self._index.subdirectories for found in paths)
+        is_directory = not self._index.subdirectories.keys().isdisjoint(paths)
         if is_directory and not is_path and not word.may_be_directory:
             return None
         is_certain = may_be_certain and candidate.certainty.covers(is_directory=is_directory)
@@ -146,27 +150,27 @@ class PathRule:
             is_by_name=word.may_be_certain and not is_directory,
         )
 
-    def _iter_candidates(self, word: Word, path: str, place: Place) -> Iterator[_Candidate]:
-        """Yield the best first. A path that the index only knows of, such as one in the trash, hides no other."""
+    def _list_candidates(self, word: Word, path: str, place: Place) -> list[_Candidate]:
+        """Return the best first. A path that the index only knows of, such as one in the trash, hides no other."""
         above = self._list_above_text(path, place)
-        yield from (_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in above)
+        candidates = [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in above]
         plain = _strip(path)
         if not plain or self._has_existing(above):
-            return
+            return candidates
 
         whole, *ends = list_suffixes(plain)
         in_store = self._list_after_store_name(plain, ends)
-        yield from (_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in in_store)
+        candidates += [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in in_store]
         # A word with the name of the store has said what it means. All else is a guess.
         certainty = _Certainty.NEVER if in_store else self._judge_host(word.host)
 
         nearby = self._list_near_text(plain, place)
-        yield from (_Candidate(found, certainty) for found in nearby)
-        yield _Candidate(whole, certainty)
+        candidates += [_Candidate(found, certainty) for found in (*nearby, whole)]
         if "/" in word.text and not self._has_existing(nearby):
-            yield from self._list_below_inner_root(plain, certainty)
-        if not self._has_existing(in_store):
-            yield from _list_ends([end for end in ends if end not in in_store], certainty)
+            candidates += self._list_below_inner_root(plain, certainty)
+        if ends and not self._has_existing(in_store):
+            candidates += _list_ends([end for end in ends if end not in in_store], certainty)
+        return candidates
 
     def _judge_host(self, host: str | None) -> _Certainty:
         """A path without a host may be a directory of the node, and another host has other files."""
@@ -186,8 +190,8 @@ class PathRule:
     def _list_below_inner_root(self, path: str, certainty: _Certainty) -> list[_Candidate]:
         """The root of a server may be any directory of the store. If several fit, none is certain."""
         first, slash, rest = path.partition("/")
-        starts = (start for start in self._index.by_name.get(first, ()) if start != first)
-        known = list(filter(self._index.look_up, (start + slash + rest for start in starts)))
+        below = [start + slash + rest for start in self._index.by_name.get(first, ()) if start != first]
+        known = list(filter(self._index.look_up, below))
         best = list(filter(self._index.exists, known)) or known
         return [_Candidate(found, certainty if best == [found] else _Certainty.NEVER) for found in known]
 
@@ -206,6 +210,10 @@ class PathRule:
 
     def _has_existing(self, paths: Sequence[str]) -> bool:
         return any(map(self._index.exists, paths))
+
+
+def _is_bare_name(word: Word, place: Place) -> bool:
+    return place is NO_PLACE and "/" not in word.text and word.text.isascii() and "\\" not in word.text
 
 
 def _list_ends(ends: Sequence[str], certainty: _Certainty) -> list[_Candidate]:

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator, Set
 from functools import cache, partial
 from itertools import filterfalse, islice
 
+from msgspec.structs import replace
+
 from agent.files.references.budget import checkpoint
 from agent.files.references.match.edge import Match, Reach
 from agent.files.references.match.hosts import may_be_head, shorten_host
@@ -84,13 +86,13 @@ class RootfsTexts:
         Programs link to their own sources, and have examples such as `http://host/setup.py`.
         """
         if not (match.is_certain or (match.is_explicit and not self._layout.is_installed(path))):
-            return match._replace(paths=frozenset(filterfalse(self._layout.is_in_rootfs, match.paths)))
+            return replace(match, paths=frozenset(filterfalse(self._layout.is_in_rootfs, match.paths)))
         if path in self._with_examples:
-            return match._replace(paths=frozenset(filterfalse(self._layout.is_below_recognized, match.paths)))
+            return replace(match, paths=frozenset(filterfalse(self._layout.is_below_recognized, match.paths)))
         if self._is_in_software(path):  # An example can have the name of a head, such as `server`.
             directories = (named for named in match.paths if named in self._index.subdirectories)
             libraries = frozenset(filter(self._layout.is_below_recognized, directories))
-            return match._replace(paths=match.paths - libraries)
+            return replace(match, paths=match.paths - libraries)
         return match
 
     def take_singled_out(self, script: str, matches: Iterable[Match]) -> Iterator[tuple[str, str]]:

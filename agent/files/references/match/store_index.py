@@ -158,6 +158,8 @@ class StoreIndex:
 
     def parents_of(self, path: str) -> tuple[str, ...]:
         """Return the directory of a path, and those of the links to it."""
+        if path and path not in self.links:
+            return (parent_of(path),)
         if path not in self._parents:
             names = filter(None, (path, *self.links.get(path, ())))
             self._parents[path] = tuple(dict.fromkeys(map(parent_of, names)))
@@ -176,6 +178,8 @@ class StoreIndex:
 
     def look_up(self, path: str) -> list[str]:
         """Return what a path names: a file, a directory, or a link and its target."""
+        if not self._targets:
+            return [path] if self.has(path) else []
         return [one for one in dict.fromkeys((path, *self.follow_links(path))) if self.has(one)]
 
     def aliases_of(self, path: str) -> list[str]:

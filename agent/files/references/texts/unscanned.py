@@ -13,7 +13,7 @@ from agent.files.references.words.word import Line, Scan, Word
 
 MAX_UNSCANNED_PATHS = 20_000
 """The paths that a walk without a scan looks for. The doctor gives it two seconds."""
-_HIDDEN = re.compile(r"(?:^|/)\.[^./]")
+_HIDDEN = re.compile(r"/\.[^./]")
 
 
 class UnscannedPaths:
@@ -55,9 +55,10 @@ class UnscannedPaths:
             takes_all = bool(path) and self._tops is not None and self.is_unscanned(path)
             for line in scan.lines:
                 checkpoint(path)
-                if line not in suspects:
-                    suspects[line] = [word for word in line if self._may_be_unscanned(word.text)]
-                for word in line if takes_all else suspects[line]:
+                if (words := suspects.get(line)) is None:
+                    words = [word for word in line if self._may_be_unscanned(word.text)]
+                    suspects[line] = words
+                for word in line if takes_all else words:
                     paths.update(self._rule.list_possible_paths(word, place))
         targets = {target for path in paths for target in self._index.follow_links(path)}
         return sorted(filter(self.is_unscanned, targets - self._tried))
@@ -65,10 +66,14 @@ class UnscannedPaths:
     def _may_be_unscanned(self, word: str) -> bool:
         if self._tops is None:
             return "." in word or "/" in word
-        return _HIDDEN.search(word) is not None or not self._top_names.isdisjoint(word.split("/"))
+        return _is_hidden(word) or (bool(self._top_names) and not self._top_names.isdisjoint(word.split("/")))
 
     def is_unscanned(self, path: str) -> bool:
         """Return whether no scan would list a file at this path."""
-        if self._tops is None or _HIDDEN.search(path):
+        if self._tops is None or _is_hidden(path):
             return True
-        return any(parent in self._tops for parent in iter_parents(path))
+        return bool(self._tops) and any(parent in self._tops for parent in iter_parents(path))
+
+
+def _is_hidden(path: str) -> bool:
+    return _HIDDEN.search(f"/{path}") is not None

@@ -54,7 +54,7 @@ _QUOTES = re.compile(r"""["'^\\\u200b-\u200d\u2018-\u201f\ufeff]""")
 _WORD_CHARACTER = re.compile(r"[\w.+~%*/-]")
 _MANY_MARKS = re.compile(r"[^\w\0-\x7f]{30}")
 """To sort a run of combining marks takes quadratic time. A grapheme joiner ends the run (UAX #15, section 13)."""
-_PLAIN_PATH = re.compile(r"[A-Za-z0-9_./+-]*")
+_PLAIN_PATH = re.compile(r"[A-Za-z0-9_./+*-]*")
 _STARS = re.compile(r"\*{2,}")
 
 
@@ -68,7 +68,7 @@ def unquote_shape(text: str) -> str:
 
 def fold(text: str) -> str:
     """Return the form in which words and paths are compared loosely."""
-    if _PLAIN_PATH.fullmatch(text):
+    if _PLAIN_PATH.fullmatch(text) and "**" not in text:
         return text.lower()
     return unquote_shape(text).casefold()
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from agent.files.paths import add_aliases
 from agent.files.references.match.entries import Entries
 from agent.files.references.match.path_patterns import PathPatterns
-from agent.files.references.match.patterns import find_fitting
+from agent.files.references.match.patterns import CompiledPatterns, find_fitting
 from agent.files.references.match.store_index import StoreIndex
 
 PATTERNS = st.text("ab/*", max_size=12).filter(lambda pattern: pattern.strip("*"))
@@ -33,5 +33,6 @@ def test_a_path_is_compared_with_few_of_many_similar_patterns() -> None:
 def test_a_pattern_matches_the_files_of_which_it_matches_any_path_through_links(pattern: str) -> None:
     files = ["a/f", "a/b/f", "a/b/g", "c/f", "g"]
     links = {"a": ["l", "n/l", "n/m"], "a/b": ["m"], "c": ["a/b/l"]}
-    found = find_fitting([pattern], Entries(StoreIndex(files, links), files)).get(pattern, set())
+    index = StoreIndex(files, links)
+    found = find_fitting(CompiledPatterns([pattern], index), Entries(index, files)).get(pattern, set())
     assert found == {file for file in files for path in add_aliases([file], links) if fnmatchcase(path, pattern)}
