@@ -26,7 +26,7 @@ def test_a_path_is_compared_with_few_of_many_similar_patterns() -> None:
     for form in forms:
         path = form.format(4711).replace("*", "9")
         assert index.find(path)
-        assert len(list(index._candidates(path))) < 100
+        assert len(list(index._list_candidates(path))) < 100
 
 
 @given(st.lists(st.sampled_from([*"abcfglmn", "*", "*", "*f", "l*"]), min_size=1, max_size=5).map("/".join))
