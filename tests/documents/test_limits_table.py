@@ -140,7 +140,7 @@ LIMITS = {
         platform_client.TIMEOUT * platform_client.TIMEOUTS_IN_ALL,
     ),
     "size of one text file": text_reader.MAX_FILE_SIZE,
-    "size of a text below `[files] scan_also` that is no [menu](files.md#menus-outside-the-store)": (
+    "size of a text below `[files] scan_also` that is no [menu](references.md#menus-outside-the-store)": (
         text_reader.MAX_SCRIPT_SIZE
     ),
     "entries below `[files] scan_also`, without packages and hidden files": MAX_ENTRIES,
