@@ -12,8 +12,8 @@ In the store `/srv/images`:
 | `_list_below_inner_root` | `el9/a.img` | `www/el9/a.img` |
 | `_list_ends` | `/pub/el9/a.img` | `el9/a.img` |
 
-Each candidate that the index knows is a match. None is certain after one that exists, so put a new rule in
-`_list_candidates` after all that are better evidence.
+Each candidate that the index knows can be a match, and none is certain after one that exists. So put a new rule into
+`_list_candidates` after all that are better evidence. Add it to `list_possible_paths` too, or it misses hidden files.
 """
 
 from collections.abc import Sequence, Set
@@ -72,7 +72,10 @@ class _Candidate(Struct, frozen=True, gc=False):
     path: str
     certainty: _Certainty
     is_whole: bool = True
-    """No part of the word was dropped, but the host or the path of the store."""
+    """No part of the word was dropped, but the host or the path of the store.
+
+    If such a candidate exists, the other rules do not guess at the word. So it can make files unused.
+    """
 
 
 class PathRule:
@@ -112,8 +115,6 @@ class PathRule:
         written = word.path
         if "*" in written and not word.may_be_certain:
             return _NOTHING
-        if _is_bare_name(word, place) and not self._index.look_up(written):
-            return _NOTHING  # A shortcut for most words: the name itself is the only candidate.
         matches = []
         is_file = False
         is_directory = False
@@ -152,6 +153,8 @@ class PathRule:
 
     def _list_candidates(self, word: Word, path: str, place: Place) -> list[_Candidate]:
         """Return the best first. A path that the index only knows of, such as one in the trash, hides no other."""
+        if place is NO_PLACE and "/" not in word.text and not self._index.look_up(path):
+            return []  # Most words end here: no rule below makes another path of a bare name that has no place.
         above = self._list_above_text(path, place)
         candidates = [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in above]
         plain = _strip(path)
@@ -188,7 +191,7 @@ class PathRule:
         return [join(base, path) for base in place.bases if first in self._index.names_in(base)]
 
     def _list_below_inner_root(self, path: str, certainty: _Certainty) -> list[_Candidate]:
-        """The root of a server may be any directory of the store. If several fit, none is certain."""
+        """The root of a server may be any directory of the store. One is certain only if no other fits as well."""
         first, slash, rest = path.partition("/")
         below = [start + slash + rest for start in self._index.by_name.get(first, ()) if start != first]
         known = list(filter(self._index.look_up, below))
@@ -210,10 +213,6 @@ class PathRule:
 
     def _has_existing(self, paths: Sequence[str]) -> bool:
         return any(map(self._index.exists, paths))
-
-
-def _is_bare_name(word: Word, place: Place) -> bool:
-    return place is NO_PLACE and "/" not in word.text and word.text.isascii() and "\\" not in word.text
 
 
 def _list_ends(ends: Sequence[str], certainty: _Certainty) -> list[_Candidate]:

@@ -179,6 +179,7 @@ class StoreIndex:
     def look_up(self, path: str) -> list[str]:
         """Return what a path names: a file, a directory, or a link and its target."""
         if not self._targets:
+            checkpoint()
             return [path] if self.has(path) else []
         return [one for one in dict.fromkeys((path, *self.follow_links(path))) if self.has(one)]
 

@@ -37,6 +37,8 @@ class MediumLink(NamedTuple):
 
     path: str
     target: str
+    device: str
+    """That of the medium. What cannot be read there stops no cleanup, so no other file system may get this lead."""
 
 
 type Lead = Visit | Candidate | MediumLink
@@ -44,9 +46,9 @@ type Lead = Visit | Candidate | MediumLink
 
 
 class LinkFollower:
-    """Each method notes in the listing what leads into the store, and yields what is left to list.
+    """Notes in the listing what leads into the store. `boot` is the boot directory, without links.
 
-    All block, and raise OSError after an I/O error. `boot` is the boot directory, without links.
+    The generators yield what is left to list. They block, and raise OSError after an I/O error.
     """
 
     def __init__(self, listing: HostListing, mode: Mode, boot: str | None) -> None:
@@ -84,8 +86,8 @@ class LinkFollower:
     def enter_medium(self, link: MediumLink) -> Iterator[Lead]:
         """Follow a link that has waited."""
         if not self._locator.is_safe_to_follow(link.target):
-            self._listing.linked_media.add(self._locator.find_medium(link.target))
-            self._locator.follow_links_at(link.target)
+            self._listing.linked_media.add(link.device)
+            self._locator.follow_links_at(link.target)  # Now it is safe, so the link does not wait again.
         yield from self._follow(link.path, self._locator.resolve(link.target))
 
     def enter_store(self, path: str, in_store: str) -> Iterator[Lead]:
@@ -133,8 +135,8 @@ class LinkFollower:
         """Follow a link to what the scan does not list, unless its file system may hang."""
         if self._locator.is_safe_to_follow(target):
             yield self._choose_walk(link, target, is_for_menus=self.is_link_for_menus(link))
-        elif self._locator.find_medium(target):
-            yield MediumLink(link, target)
+        elif device := self._locator.find_medium(target):
+            yield MediumLink(link, target, device)
         else:
             self._listing.unread[link] = Unread.OTHER_FILE_SYSTEM
 

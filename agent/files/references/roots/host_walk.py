@@ -24,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
-from typing import Protocol, override
+from typing import NamedTuple, Protocol, assert_never, override
 
 from agent.config.mode import Mode
 from agent.config.sections import TFTP_ROOTS
@@ -49,6 +49,17 @@ from agent.files.references.texts.reader import Unread
 
 _MAX_MOUNT_CHECKS = 100
 """Each reads fstab and the table of mounts, and a site may have a directory `boot` for each node."""
+
+type _Waiting = Candidate | MediumLink
+"""A lead that the walk which has found it does not follow."""
+
+
+class _EnteredMedia(NamedTuple):
+    """Where the links into media lead."""
+
+    for_site: list[Visit]
+    for_mounts: list[Visit]
+    waiting: list[_Waiting]
 
 
 class Attempt(Protocol):
@@ -75,30 +86,44 @@ async def walk_places(
         starts += await _collect(attempt, follower.follow_place(path, is_default=place in TFTP_ROOTS), path)
     waiting = await site.run(starts)
 
-    while waiting:
-        candidates = [lead.visit for lead in waiting if isinstance(lead, Candidate)]
-        medium_links = [lead for lead in waiting if isinstance(lead, MediumLink)]
+    while waiting:  # It ends, because each path is visited once, and a link waits once for each medium.
+        candidates, medium_links = _divide(waiting)
         if candidates:
             waiting = [*medium_links, *await mounts.run(candidates)]
         else:  # Last, so that only the targets of the links are read, and take no room from the site's menus.
-            for_menus, others = await _enter_media(attempt, follower, medium_links)
-            waiting = [*await site.run(for_menus), *await mounts.run(others)]
+            entered = await _enter_media(attempt, follower, medium_links)
+            waiting = [*entered.waiting, *await site.run(entered.for_site), *await mounts.run(entered.for_mounts)]
 
     # Only now all links are known, which give their names to their targets.
     await attempt(lambda _: _note_missing_mounts(listing, mode), str(mode.etc / "fstab"))
     return listing
 
 
-async def _enter_media(
-    attempt: Attempt, follower: LinkFollower, links: Iterable[MediumLink]
-) -> tuple[list[Lead], list[Lead]]:
-    """Return the leads of the links that are named like those for menus, and the leads of the others."""
-    for_menus: list[Lead] = []
-    others: list[Lead] = []
+def _divide(waiting: Iterable[_Waiting]) -> tuple[list[Visit], list[MediumLink]]:
+    candidates = []
+    medium_links = []
+    for lead in waiting:
+        match lead:
+            case Candidate():
+                candidates.append(lead.visit)
+            case MediumLink():
+                medium_links.append(lead)
+            case _:
+                assert_never(lead)
+    return candidates, medium_links
+
+
+async def _enter_media(attempt: Attempt, follower: LinkFollower, links: Iterable[MediumLink]) -> _EnteredMedia:
+    """The site's walk goes on behind a link that is named like one for menus, and that of the mounts behind others."""
+    entered = _EnteredMedia(for_site=[], for_mounts=[], waiting=[])
     for link in dict.fromkeys(links):
-        leads = for_menus if follower.is_link_for_menus(link.path) else others
-        leads.extend(await _collect(attempt, follower.enter_medium(link), link.path))
-    return for_menus, others
+        visits = entered.for_site if follower.is_link_for_menus(link.path) else entered.for_mounts
+        for lead in await _collect(attempt, follower.enter_medium(link), link.path):
+            if isinstance(lead, Visit):
+                visits.append(lead)
+            else:
+                entered.waiting.append(lead)
+    return entered
 
 
 async def _collect(attempt: Attempt, step: Iterator[Lead], path: str) -> list[Lead]:
@@ -116,10 +141,10 @@ class _SiteWalk:
         self._follower = follower
         self._room = MAX_ENTRIES
 
-    async def run(self, leads: Iterable[Lead]) -> list[Candidate | MediumLink]:
+    async def run(self, leads: Iterable[Lead]) -> list[_Waiting]:
         """Add the visits among these leads to the listing, with all below them. Returns the leads that must wait."""
         pending = deque(leads)
-        waiting: list[Candidate | MediumLink] = []
+        waiting: list[_Waiting] = []
         while pending:
             lead = pending.popleft()
             if isinstance(lead, Visit):
@@ -193,12 +218,20 @@ class _MountWalk(_SiteWalk):
     A cleanup is not stopped by their size, by a `*.conf` there, or by a further mount that hangs.
     """
 
+    def __init__(self, attempt: Attempt, listing: HostListing, follower: LinkFollower) -> None:
+        super().__init__(attempt, listing, follower)
+        self._unknown_mounts = set[str]()
+        """Those that may hang stay here, for when a link has made them safe. A whole medium could use up the room."""
+
     @override
     def _visit(self, visit: Visit) -> Iterator[Lead]:
         path = visit.path
+        if visit.is_unknown_mount:
+            self._unknown_mounts.add(path)
         if path in self._listing.visited or not (self._locator.is_safe_to_follow(path) or is_menu_directory(path)):
             return
-        if visit.is_unknown_mount:
+        if path in self._unknown_mounts:
+            self._unknown_mounts.remove(path)
             yield from map(Visit, iter_boot_directories(self._locator, path))
         else:
             yield from super()._visit(visit)
@@ -234,7 +267,11 @@ def _note_missing_mounts(listing: HostListing, mode: Mode) -> None:
 
 
 def _list_children(path: str, room: int) -> dict[str, os.DirEntry[str]]:
-    """Return at most one entry more than there is room for, apart from links to packages."""
+    """Return at most one entry more than there is room for, apart from links to packages.
+
+    Hidden names, `README*` and packages are left out, unless they are links. `store_mounts.py` has its own, looser
+    listing, which only finds the directories at which this one begins.
+    """
     children = {}
     with os.scandir(path) as scan:
         for child in scan:

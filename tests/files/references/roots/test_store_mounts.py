@@ -149,6 +149,14 @@ async def test_a_link_to_a_medium_is_followed_and_stops_nothing(head, mount, scr
     await assert_goes_on(head)
 
 
+async def list_tftp_root(head):  # noqa: F811
+    async def attempt(work, path):
+        return work(path)
+
+    locator = StoreLocator([str(head.store)], Path("/proc/self/mountinfo").read_bytes())
+    return await walk_places(attempt, locator, head.live.mode, ["/srv/tftp"], None, None)
+
+
 @pytest.mark.release
 @pytest.mark.programs("mksquashfs")
 async def test_the_worked_example_of_the_walk(head, mount):  # noqa: F811
@@ -156,18 +164,14 @@ async def test_the_worked_example_of_the_walk(head, mount):  # noqa: F811
         medium $TOP/mnt/dvd; cd $TOP/srv/tftp; text pxelinux.cfg/default
         ln -s $STORE/el9/vmlinuz; ln -s $STORE/ds site; ln -s $TOP/mnt/dvd/EFI/BOOT uefi""")
 
-    async def attempt(work, path):
-        return work(path)
-
-    locator = StoreLocator([str(head.store)], Path("/proc/self/mountinfo").read_bytes())
-    listing = await walk_places(attempt, locator, head.live.mode, ["/srv/tftp"], None, None)
+    listing = await list_tftp_root(head)
     on_mount = f"{head.store}/ds/hosts/n1"
     on_medium = f"{head.directory}/mnt/dvd/EFI/BOOT/grub.cfg"
     assert list(listing.files) == [f"{head.tftp}/pxelinux.cfg/default", on_mount, on_medium]
     assert [(entry.file, entry.path) for entry in listing.entries] == [(f"{head.tftp}/vmlinuz", "el9/vmlinuz")]
     assert listing.menus.incidental == {on_mount}
     assert listing.mounted == {f"{head.store}/ds": "ds"}
-    assert listing.linked_media == {locator.find_medium(on_medium)}
+    assert listing.linked_media == {listing.locator.find_medium(on_medium)}
 
 
 def put_manual(directory):
@@ -272,3 +276,12 @@ async def test_a_broken_mount_fails_the_search_only_if_it_is_for_menus(tmp_path,
         for place in (store, store / "bios/pxelinux.cfg"):
             with pytest.raises(Unavailable, match=r"pxelinux.cfg cannot be read: .*\[files\] scan_also and restart"):
                 await make_reader(tmp_path, (str(place),), timeout=1).read()
+
+
+@pytest.mark.release
+@pytest.mark.programs("mksquashfs")
+async def test_of_a_linked_medium_in_a_served_store_only_the_trees_with_menus_are_listed(head, mount):  # noqa: F811
+    mount("""text pxelinux.cfg/default; text $TOP/dvd/isolinux/a.cfg; text $TOP/dvd/notes/a.txt; medium $STORE/iso
+        ln -s $STORE $TOP/srv/tftp/all; ln -s $STORE/iso $TOP/srv/tftp/dvd""")
+
+    assert list((await list_tftp_root(head)).files) == [f"{head.store}/iso/isolinux/a.cfg"]
