@@ -97,12 +97,17 @@ class StoreLine(Struct, frozen=True):
     """Null before the first scan."""
 
 
-class CertificateLine(Struct, frozen=True):
-    """The certificate of this head. `until` is RFC 3339 UTC."""
+class CertificateExpiry(Struct, frozen=True):
+    """When a certificate ends. `until` is RFC 3339 UTC."""
 
     until: str
     days: int
-    site: CertificateLine | None = None
+
+
+class CertificateLine(CertificateExpiry, frozen=True):
+    """The certificate of this head."""
+
+    site: CertificateExpiry | None = None
     """The site's certificate, if clients get that one."""
 
 

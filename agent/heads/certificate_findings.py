@@ -5,8 +5,6 @@ from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from agent.base.clock import Clock
 from agent.base.errors import Unavailable
 from agent.base.host.addresses import expiring_addresses
@@ -14,7 +12,7 @@ from agent.base.text.advice import Message, command, ctl
 from agent.base.text.formatting import format_duration, rfc3339
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
-from agent.doctor.wire import CertificateLine
+from agent.doctor.wire import CertificateExpiry, CertificateLine
 from agent.heads.service import HeadService
 from agent.records.record_store import ETCD, RecordStore
 from agent.tls.cluster_members import ClusterMembers, Head
@@ -50,14 +48,15 @@ def certificate_checks(
             with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
                 findings += check_own_keys(own.uid, own.ca_pem, own.key_sha256, members().heads.get(own.uid))
         site_line = _describe_expiry(site.expires_at, now) if site.expires_at and not problem else None
-        line = replace(_describe_expiry(own.expires_at, now), site=site_line)
+        own_line = _describe_expiry(own.expires_at, now)
+        line = CertificateLine(own_line.until, own_line.days, site_line)
         return DoctorCheckResult(findings, {"certificate": line})
 
     return [DoctorCheck("certificates", examine)]
 
 
-def _describe_expiry(expires: datetime, now: datetime) -> CertificateLine:
-    return CertificateLine(rfc3339(expires), (expires - now).days)
+def _describe_expiry(expires: datetime, now: datetime) -> CertificateExpiry:
+    return CertificateExpiry(rfc3339(expires), (expires - now).days)
 
 
 def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:

@@ -54,6 +54,7 @@ def test_installed_files_are_readable_for_all(root: Path) -> None:
         NAME,
         "cw-headctl",
         "python3.15",
+        "warn-if-member",
     }
 
 

@@ -8,6 +8,7 @@ from agent.base.text.formatting import format_bytes, format_disk_space, format_d
 from agent.ctl.display.formats import format_count
 from agent.doctor.wire import (
     BackupLine,
+    CertificateExpiry,
     CertificateLine,
     DatabaseLine,
     DatabaseMember,
@@ -108,8 +109,12 @@ def format_certificate(certificate: CertificateLine | None) -> str | None:
     """Format the expiry of the head's certificate, and of the one that clients get instead."""
     if not certificate:
         return None
-    own = f"good until {certificate.until[:10]} ({format_count(certificate.days, 'day')})"
-    return f"{own}; the site's for clients is {format_certificate(certificate.site)}" if certificate.site else own
+    own = _format_expiry(certificate)
+    return f"{own}; the site's for clients is {_format_expiry(certificate.site)}" if certificate.site else own
+
+
+def _format_expiry(expiry: CertificateExpiry) -> str:
+    return f"good until {expiry.until[:10]} ({format_count(expiry.days, 'day')})"
 
 
 def format_certificate_days(certificate: CertificateLine | None) -> str | None:
