@@ -11,7 +11,7 @@ GROUPS = {
     "Find out what is wrong": {
         "status": "Show the status and the problems of this head and the cluster",
         "doctor": "Diagnose problems and suggest fixes, even if the agent is down",
-        "logs": "Show the newest lines of the agent's journal, on one head or on all",
+        "logs": "Show the agent's newest journal lines, on one head or on all",
         "report": "Create a support bundle from all heads (root only)",
     },
     "Manage what nodes boot": {

@@ -137,7 +137,12 @@ def read_rows(output: str) -> list[list[tuple[int, str, str]]]:
     ]
 
 
-COMMANDS = [command for command in walk(build_parser()) if command.get_default("scope") == "all heads"]
+COMMANDS = [
+    command
+    for command in walk(build_parser())
+    if command.get_default("scope") == "all heads" and not command.get_default("visits_heads")
+]
+"""`logs` has no result for each head, but one stream. tests/ctl/test_booted_all_heads.py has its failures."""
 
 
 @pytest.mark.parametrize("line", [line for command in COMMANDS for line in list_lines(command)])

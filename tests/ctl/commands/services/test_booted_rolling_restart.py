@@ -123,7 +123,9 @@ def test_an_operator_who_may_not_read_the_journal_is_never_told_that_it_is_empty
     head = machines[0]
     lines = head.run(*_OPERATOR, "cw-headctl", "services", "logs", WEB, "--json").stdout.splitlines()
     assert any("starts with" in json.loads(line)["MESSAGE"] for line in lines)
-    own = head.run(*_OPERATOR, "cw-headctl", "logs", check=False)
+    assert "clusterware-head-agent[" in head.run(*_OPERATOR, "cw-headctl", "logs").stdout
+    stranger = ("setpriv", "--reuid=4711", "--regid=4711", "--clear-groups")
+    own = head.run(*stranger, "cw-headctl", "logs", check=False)
     assert (own.returncode, own.stdout, "may not read" in own.stderr) == (5, "", True)
 
 
