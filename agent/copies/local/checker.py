@@ -296,7 +296,8 @@ class CopyChecker:
         if old:
             new = replace(new, lost_by=old.lost_by, earlier_mtime=old.intact_mtime)
             if old.stamp.has_same_content(new.stamp):
-                new = replace(new, named_in=old.named_in, is_written=new.is_written or old.is_written)
+                is_written = new.is_written or old.is_written
+                new = replace(new, named_in=old.named_in, is_only_in_urls=old.is_only_in_urls, is_written=is_written)
         elif is_upload_name(file.filename) and not file.fields and not new.is_written:
             new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
         readings[file.filename] = new
@@ -346,7 +347,8 @@ def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReadi
         return None
     if checksums and checksums != reading.recorded:
         reading = replace(reading, recorded=checksums, earlier_mtime=reading.intact_mtime)
-    reading = replace(reading, named_in=cluster, lost_by=None)
+    is_only_in_urls = copy.file.is_only_in_urls and not reading.was_registered
+    reading = replace(reading, named_in=cluster, is_only_in_urls=is_only_in_urls, lost_by=None)
     return reading if reading != last else None
 
 

@@ -77,6 +77,8 @@ class CopyReading(Struct, frozen=True):
     """How it has lost its last object. An upload that this head has only found counts as lost with the records."""
     is_written: bool = False
     """This head has written this content, as an upload or a copy."""
+    is_only_in_urls: bool = False
+    """Objects have named this content only by `file:` URLs."""
 
     @property
     def is_read(self) -> bool:
@@ -89,6 +91,11 @@ class CopyReading(Struct, frozen=True):
         if self.recorded:
             return not self.recorded.isdisjoint(self.checksums.values())
         return self.named_in is not None
+
+    @property
+    def was_registered(self) -> bool:
+        """Whether a field `filename` had it. A URL keeps a file of the site, but does not hand it to a cleanup."""
+        return self.was_named and not self.is_only_in_urls
 
     @property
     def intact_mtime(self) -> int | None:

@@ -45,6 +45,6 @@ def _describe(readings: Mapping[str, CopyReading], history: RecordHistory) -> di
     known = {}
     for name, reading in readings.items():
         stamp = reading.stamp
-        version = (stamp.inode, stamp.size, stamp.mtime) if reading.was_named else None
+        version = (stamp.inode, stamp.size, stamp.mtime) if reading.was_registered else None
         known[name] = KnownFile(version, is_orphan=history.find_loss(name, reading) == "records")
     return known

@@ -15,6 +15,7 @@ from agent.base.text.formatting import rfc3339
 from agent.files.objects.filename_fields import iter_filename_fields, parse_mtime
 from agent.files.objects.links import StoredObject, Target, iter_links, label, targets_of
 from agent.files.upload_names import is_uploaded
+from agent.records.file_references import iter_texts
 from agent.records.record import Kind, Record
 
 # The lowest number is fetched and verified first.
@@ -35,6 +36,8 @@ class NamedFile(Struct, frozen=True, kw_only=True):
     """Its name confirms `checksum`. Then `checksum` holds even if another object records a different one."""
     fields: Mapping[str, str] = {}
     """The fields that name it, as `kind/uid/field`, each with the label of its object."""
+    is_only_in_urls: bool = False
+    """All of them are `file:` URLs, and none is a field `filename`."""
     priority: int = DEFAULT_PRIORITY
     mtimes: frozenset[str] = frozenset()
     """The recorded times, in the form of `rfc3339`."""
@@ -90,6 +93,7 @@ class _NamingField(NamedTuple):
     size: int | None
     checksum: Checksum | None
     mtime: datetime | None
+    is_url: bool
 
 
 class _ParsedObject(NamedTuple):
@@ -150,6 +154,7 @@ def filenames_by_priority(files: Iterable[NamedFile]) -> list[str]:
 
 def _parse(record: StoredObject, root: Path) -> _ParsedObject:
     fields = []
+    filename_fields = {name for name, _, is_file in iter_texts(record.body) if is_file}
     for use in iter_filename_fields([record], root):
         reference = record.body.get(use.field.removesuffix(".filename"))
         checksum = None
@@ -164,6 +169,7 @@ def _parse(record: StoredObject, root: Path) -> _ParsedObject:
             size=use.size,
             checksum=checksum,
             mtime=mtime,
+            is_url=use.field not in filename_fields,
         )
         fields.append(field)
     links = tuple(link.target for link in iter_links([record]))
@@ -206,6 +212,7 @@ def _combine(filename: str, uses: _Uses) -> NamedFile:
         checksum=strongest,
         is_uploaded=len(confirmed) == 1,
         fields={field.path: field.owner for field in fields},
+        is_only_in_urls=all(field.is_url for field in fields),
         priority=min(priority for _, priority in uses),
         mtimes=frozenset(rfc3339(field.mtime) for field in fields if field.mtime),
     )

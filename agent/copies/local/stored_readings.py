@@ -101,14 +101,13 @@ def _merge(old: CopyReading, new: CopyReading) -> CopyReading:
     """Combine a stored reading with a later one, which was made without knowing it."""
     is_same_content = old.stamp.has_same_content(new.stamp)
     merged = old if is_same_content and not new.is_read else new
-    named_in = new.named_in
-    if is_same_content:
-        named_in = named_in or old.named_in
+    last_named = old if is_same_content and not new.named_in else new
     return replace(
         merged,
         recorded=new.recorded or old.recorded,
         earlier_mtime=old.intact_mtime if new.earlier_mtime is None else new.earlier_mtime,
-        named_in=named_in,
+        named_in=last_named.named_in,
+        is_only_in_urls=last_named.is_only_in_urls,
         # Unless an object has had the file meanwhile, the later loss is a guess.
         lost_by=new.lost_by if new.named_in else old.lost_by,
         is_written=new.is_written or (is_same_content and old.is_written),

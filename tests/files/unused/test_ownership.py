@@ -179,6 +179,20 @@ async def test_a_file_that_a_text_or_a_command_line_has_named_stays_the_sites(he
     assert await list_unmanaged(head) == {"driver.img"}
 
 
+@pytest.mark.parametrize("is_registered", [False, True])
+async def test_a_file_url_does_not_change_whose_file_it_is(head, is_registered):
+    head.write("dvd.iso")
+    await head.data("POST", "/repos", {"name": "local", "urls": [f"file://{head.store}/dvd.iso"]})
+    await scrub(head)
+    if is_registered:
+        await register(head, "dvd", "dvd.iso", with_checksum=False)
+        await delete(head, "dvd")
+    await head.agent.copies.own.read("dvd.iso")
+    await head.data("DELETE", "/repo/local")
+    await scrub(head)
+    assert await clean_up(head) == ({"dvd.iso"} if is_registered else set())
+
+
 async def test_an_upload_goes_although_it_has_changed_or_was_in_the_trash(head):
     retired = await retire_upload(head)
     head.write(retired, 2)
