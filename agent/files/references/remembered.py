@@ -36,7 +36,8 @@ def list_named_by_texts(graph: Graph, absent: Container[str]) -> NamedByTexts:
 
 def is_in_store(index: StoreIndex, name: str) -> bool:
     """Return whether the scan has a file at or below a name of `list_named_by_texts`."""
-    paths = {name.removesuffix(DIRECTORY_SUFFIX), unquote(name, errors="surrogateescape")}
+    written = name.removesuffix(DIRECTORY_SUFFIX)
+    paths = {written, unquote(written, errors="surrogateescape")}
     return any(index.files_named(path) or any(map(index.files.get, index.walk(path))) for path in paths)
 
 
