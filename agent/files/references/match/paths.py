@@ -12,8 +12,12 @@ In the store `/srv/images`:
 | `_list_below_inner_root` | `el9/a.img` | `www/el9/a.img` |
 | `_list_ends` | `/pub/el9/a.img` | `el9/a.img` |
 
-Each candidate that the index knows can be a match, and none is certain after one that exists. So put a new rule into
-`_list_candidates` after all that are better evidence. Add it to `list_possible_paths` too, or it misses hidden files.
+Each candidate that the index knows can be a match, and none is certain after a match that exists. So put a new rule
+into `_list_candidates` after all that are better evidence. It may also need a change in these places:
+
+- `Matcher._is_local`, if it uses the place: most lines are looked up without one.
+- `list_possible_paths` and `UnscannedPaths`, to find hidden files and those behind links out of the store.
+- `named_path.py`, which looks only at the ends of a path, for the checks without a scan.
 """
 
 from collections.abc import Sequence, Set
@@ -71,10 +75,10 @@ class _Candidate(Struct, frozen=True, gc=False):
 
     path: str
     certainty: _Certainty
-    is_whole: bool = True
+    is_whole: bool
     """No part of the word was dropped, but the host or the path of the store.
 
-    If such a candidate exists, the other rules do not guess at the word. So it can make files unused.
+    If such a candidate exists, `matcher.py` leaves out most guesses at the word. So it can make files unused.
     """
 
 
@@ -110,7 +114,7 @@ class PathRule:
         return [*self._list_above_text(path, place), *nearby, *list_suffixes(path)]
 
     def look_up(self, word: Word, place: Place = NO_PLACE) -> Lookup:
-        """Return what a word names. Candidates are certain up to the first one that exists."""
+        """Return what a word names. Candidates are certain up to the first match that exists."""
         checkpoint()
         written = word.path
         if "*" in written and not word.may_be_certain:
@@ -156,19 +160,19 @@ class PathRule:
         if place is NO_PLACE and "/" not in word.text and not self._index.look_up(path):
             return []  # Most words end here: no rule below makes another path of a bare name that has no place.
         above = self._list_above_text(path, place)
-        candidates = [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in above]
+        candidates = [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY, is_whole=True) for found in above]
         plain = _strip(path)
         if not plain or self._has_existing(above):
             return candidates
 
         whole, *ends = list_suffixes(plain)
         in_store = self._list_after_store_name(plain, ends)
-        candidates += [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY) for found in in_store]
+        candidates += [_Candidate(found, _Certainty.FOR_FILE_OR_DIRECTORY, is_whole=True) for found in in_store]
         # A word with the name of the store has said what it means. All else is a guess.
         certainty = _Certainty.NEVER if in_store else self._judge_host(word.host)
 
         nearby = self._list_near_text(plain, place)
-        candidates += [_Candidate(found, certainty) for found in (*nearby, whole)]
+        candidates += [_Candidate(found, certainty, is_whole=True) for found in (*nearby, whole)]
         if "/" in word.text and not self._has_existing(nearby):
             candidates += self._list_below_inner_root(plain, certainty)
         if ends and not self._has_existing(in_store):
@@ -196,7 +200,7 @@ class PathRule:
         below = [start + slash + rest for start in self._index.by_name.get(first, ()) if start != first]
         known = list(filter(self._index.look_up, below))
         best = list(filter(self._index.exists, known)) or known
-        return [_Candidate(found, certainty if best == [found] else _Certainty.NEVER) for found in known]
+        return [_Candidate(found, certainty if best == [found] else _Certainty.NEVER, is_whole=True) for found in known]
 
     def _list_above_text(self, path: str, place: Place) -> list[str]:
         """Return where a path that begins with `../` leads from the directories of its text."""

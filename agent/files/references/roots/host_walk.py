@@ -190,7 +190,7 @@ class _SiteWalk:
                 return
             # The TFTP server runs in a chroot.
             children = {name: child for name, child in children.items() if is_menu(name) or is_menu_directory(name)}
-        count = sum(not is_package(name) for name in children)
+        count = sum(map(_takes_room, children))
         if count > self._room:
             self._note_over_limit(path)
         self._room = max(0, self._room - count)
@@ -215,13 +215,14 @@ class _SiteWalk:
 class _MountWalk(_SiteWalk):
     """A walk of mounts that only may have menus, and may be large and private.
 
-    A cleanup is not stopped by their size, by a `*.conf` there, or by a further mount that hangs.
+    A cleanup is not stopped by a `*.conf` there, nor by their size, except in a directory such as `pxelinux.cfg`.
+    A further mount that may hang is entered only if it is named like a directory for menus.
     """
 
     def __init__(self, attempt: Attempt, listing: HostListing, follower: LinkFollower) -> None:
         super().__init__(attempt, listing, follower)
         self._unknown_mounts = set[str]()
-        """Those that may hang stay here, for when a link has made them safe. A whole medium could use up the room."""
+        """Of these, only the directories with menus are listed. One that may hang stays until a link makes it safe."""
 
     @override
     def _visit(self, visit: Visit) -> Iterator[Lead]:
@@ -266,6 +267,11 @@ def _note_missing_mounts(listing: HostListing, mode: Mode) -> None:
                     listing.unread[path] = Unread.NOT_MOUNTED
 
 
+def _takes_room(name: str) -> bool:
+    """A listing ends and is reported by this one count. Otherwise it could be cut short without a blocker."""
+    return not is_package(name)
+
+
 def _list_children(path: str, room: int) -> dict[str, os.DirEntry[str]]:
     """Return at most one entry more than there is room for, apart from links to packages.
 
@@ -278,7 +284,7 @@ def _list_children(path: str, room: int) -> dict[str, os.DirEntry[str]]:
             checkpoint()
             if child.is_symlink() or not (child.name.startswith((".", "README")) or is_package(child.name)):
                 children[child.name] = child
-                room -= not is_package(child.name)
+                room -= _takes_room(child.name)
             if room < 0:
                 break
     return children
