@@ -30,6 +30,7 @@ def make_in_container(*arguments):
     return done.stdout
 
 
+@pytest.mark.rare
 @pytest.mark.fetched("debian-13")
 def test_the_demo_gives_ten_right_answers_in_a_container():
     assert_shows_all_jobs(make_in_container("demo"))

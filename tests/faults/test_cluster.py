@@ -48,6 +48,7 @@ def everything(head: Head) -> list[Work]:
     return [soon(head.writes_records), soon(head.lists_files), head.controls_services, head.gives_metrics]
 
 
+@pytest.mark.rare
 async def test_the_etcd_of_the_site_is_slow_hangs_and_is_gone(site: Site) -> None:
     database, (head,) = await on_site_etcd(site, 1)
     (member,) = database.members
@@ -140,6 +141,7 @@ async def test_another_head_is_slow_hangs_and_is_gone(site: Site) -> None:
         await is_well(other)
 
 
+@pytest.mark.rare
 async def test_dns_is_slow_hangs_and_is_gone(site: Site) -> None:
     _, (head, other) = await on_site_etcd(site, 2)
     site.set_dns("0.5")

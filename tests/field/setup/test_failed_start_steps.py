@@ -29,10 +29,10 @@ def find_problem(head, command, unit):
 @pytest.mark.parametrize(
     ("path", "text", "step", "named"),
     [
-        (BASE_INI, "[app:main]\n" + "#" * 2**21, "CREDENTIALS", BASE_INI),
+        pytest.param(BASE_INI, "[app:main]\n" + "#" * 2**21, "CREDENTIALS", BASE_INI, marks=pytest.mark.rare),
         (DROP_IN, "[Service]\nReadWritePaths=/srv/gone\n", "NAMESPACE", "/srv/gone"),
-        (DROP_IN, "[Service]\nSupplementaryGroups=gone\n", "GROUP", DROP_IN),
-        (DROP_IN, "[Service]\nEnvironmentFile=/etc/gone\n", "spawn", "/etc/gone"),
+        pytest.param(DROP_IN, "[Service]\nSupplementaryGroups=gone\n", "GROUP", DROP_IN, marks=pytest.mark.rare),
+        pytest.param(DROP_IN, "[Service]\nEnvironmentFile=/etc/gone\n", "spawn", "/etc/gone", marks=pytest.mark.rare),
     ],
     ids=["credential", "mount", "group", "environment"],
 )
