@@ -27,6 +27,12 @@ def hierarchies() -> list[Path]:
     return unified[:1] + named[:1]
 
 
+def find_own_group() -> Path:
+    """Return the control group of this process, in the unified hierarchy."""
+    own = next(x for x in Path("/proc/self/cgroup").read_text().splitlines() if x.startswith("0::"))
+    return hierarchies()[0] / own[3:].lstrip("/")
+
+
 def take_down(group: Path) -> None:
     """Kill all processes in a control group, and remove the group. The `sweep` of another run may be doing the same."""
     with contextlib.suppress(OSError), open(group / "cgroup.kill", "r+") as kill:
@@ -44,24 +50,23 @@ def take_down(group: Path) -> None:
 
 def sweep() -> None:
     """Remove the control groups of runs whose keeper was killed."""
-    for base in hierarchies():
+    for base in _list_parents():
         for group in base.glob(f"{PREFIX}*"):
             if not Path("/proc", group.name.removeprefix(PREFIX).partition(".")[0]).exists():
                 take_down(group)
 
 
-def _groups(run: str) -> list[Path]:
+def _list_parents() -> list[Path]:
+    """Return where the groups of a run go. Below the own group, their CPU time counts for the test."""
     if Path("/run/systemd/system").is_dir():
-        # `Heads` has started this process in a scope with Delegate=yes.
-        own = next(x for x in Path("/proc/self/cgroup").read_text().splitlines() if x.startswith("0::"))
-        return [hierarchies()[0] / own[3:].lstrip("/") / f"{PREFIX}{run}"]
-    return [base / f"{PREFIX}{run}" for base in hierarchies()]
+        return [find_own_group()]  # The keeper is in a scope with Delegate=yes.
+    return [find_own_group(), *hierarchies()[1:]]
 
 
 def main(run: str) -> None:
     """Create the control groups, wait for the end of standard input, and remove everything."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    groups = _groups(run)
+    groups = [parent / f"{PREFIX}{run}" for parent in _list_parents()]
     for group in groups:
         group.mkdir()
     # A private /run hides the network namespaces, the state of nspawn, and the files of the heads.

@@ -177,7 +177,7 @@ class Heads:
 
     def _start_keeper(self) -> None:
         argv = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        if Path("/run/systemd/system").is_dir():
+        if Path("/run/systemd/system").is_dir() and "CPU_TIMES" not in os.environ:  # .ci/run has its own scope.
             argv = ["systemd-run", "--scope", "--quiet", "--collect", "--property=Delegate=yes", *argv]
         self._keeper = subprocess.Popen(
             [*argv, sys.executable, "-I", keeper.__file__, f"{os.getpid()}.{uuid4().hex[:8]}"],
