@@ -27,7 +27,7 @@ class Providers(NamedTuple):
     obstacle: Obstacle | None = None
     """What the nodes would lose with that head."""
     shutting_down: Collection[str] = ()
-    """The other heads that are already shutting down. A head of 0.17.0 does not report that."""
+    """The other heads that are already shutting down."""
 
 
 SurveyProviders = Callable[[str], Awaitable[Providers]]

@@ -54,12 +54,7 @@ function describeActive({ in_force: current, behind, awaiting }) {
 }
 
 async function showHistory(view, uid, name, tell) {
-    const answer = await view.state.own.request("GET", `/bootconfig/${uid}/history`).catch(failure => {
-        if (failure.answer?.code !== "no-such-path")
-            throw failure;
-    });
-    if (!answer)
-        return tell(paragraph("The running agent is too old to keep a history."));
+    const answer = await view.state.own.request("GET", `/bootconfig/${uid}/history`);
     const rows = answer.data.toReversed().map(version => {
         const { number, at, by, current, changed, refused, obstacle } = version;
         const values = { ...version, image: version.image_name ?? version.image };

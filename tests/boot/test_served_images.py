@@ -67,7 +67,7 @@ async def test_the_count_for_the_metrics_follows_a_switch_that_changes_no_object
 
 
 async def test_a_pruning_head_is_told_what_another_one_serves(tmp_path, records):
-    """That also holds for a head of 0.17.0, and for one that had no answer in time."""
+    """That also holds for a head that had no answer in time."""
     async with boot_sites(tmp_path, 2, records) as (one, two):
         await one.change(cmdline="a && b", image=None)
         needed = await ask(one.agent.peers, two.uid, LIST_NEEDED)
@@ -248,7 +248,7 @@ async def test_the_last_answer_of_a_silent_head_counts_until_it_is_down():
     assert not asker.is_complete(first)
 
 
-async def test_a_head_of_0_17_0_is_not_asked():
+async def test_a_head_without_an_agent_is_not_asked():
     peers = MemoryPeers({"other": answers(status=404)})
-    await make_asker(peers, ["other"], "0.17.0").ask_all()
+    await make_asker(peers, ["other"], version=None).ask_all()
     assert peers.asked == []

@@ -58,16 +58,11 @@ def test_all_heads_write_and_report_only_the_versions(cluster):
     wait_until_well(cluster)
 
 
-def test_an_old_head_is_named_as_too_old_and_logs_no_warning(cluster):
+def test_each_version_reads_the_journal_and_the_settings_of_the_other(cluster):
     old, new, _ = cluster.heads
-    logs = new.run("cw-headctl", "logs", "--all-heads", check=False)
-    diff = new.run("cw-headctl", "config", "diff", check=False)
-    for done in (logs, diff):
-        assert done.returncode == 3
-        assert (done.stdout + done.stderr).count("its agent is too old") == 2
-    assert " new clusterware-head-agent[" in logs.stdout
-    assert "Request refused" not in old.journal()
-    assert new.run("cw-headctl", "--head", "old", "services", "logs", "clusterware-head-agent").stdout
+    for head, other in ((old, new), (new, old)):
+        assert f" {other.name} clusterware-head-agent[" in head.run("cw-headctl", "logs", "--all-heads").stdout
+        assert "between 3 heads" in head.run("cw-headctl", "config", "diff").stdout
 
 
 def test_the_menu_of_a_new_head_keeps_files_only_there(cluster):

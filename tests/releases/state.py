@@ -30,6 +30,7 @@ from tests.support.heads.head import AUTO_CONFIG, CONFIG, wait_for
 ARCHIVES = sorted(RELEASES.glob("*/state/*.tar.gz"))
 KINDS = ("images", "bootconfigs", "repos")
 BOOT = "/srv/boot"
+HISTORY = "/bootconfig/uploaded-boot/history"
 SECRET_WORD = "masked.iso"
 _STORE = "/srv/store"
 _BASE_INI = "/opt/scyld/clusterware/conf/base.ini"
@@ -91,6 +92,7 @@ def write_state(commit: str, directory: Path) -> None:
         dpkg(head, package, "--force-confold")
         auto = _set_up(head)
         made = {"auto": auto, "prune": _prune(head), "revoked": _revoke(head), "uploads": _upload(head)}
+        _make_versions(head)
         _fill(head)
         made["ignored"] = _ignore(head)
         incidents.crash_agent(head)
@@ -163,6 +165,14 @@ def _upload(head):
     return {f"/{route}": f"uploaded {route.rpartition('/')[2]}" for route in (*routes, "repo/uploaded-repo/iso")}
 
 
+def _make_versions(head):
+    """Give a boot configuration a history, with a version that the head has refused."""
+    change = ("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--cmdline")
+    head.run(*change, "quiet && broken")
+    wait_for(lambda: head.api("GET", HISTORY).data[-1]["refused"], "the refusal")
+    head.run(*change, "quiet", "--wait")
+
+
 def _fill(head):
     names = "a.squashfs a.vmlinuz a.iso a.ks trashed.iso"
     head.run("sh", "-c", f'cd {_STORE}; for f in {names}; do echo "content of $f" > $f; done; touch -d -2days {names}')
@@ -210,6 +220,7 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "token": _token(head),
         "store": _STORE,
         "served": served(head),
+        "history": head.api("GET", HISTORY).data,
         "findings": sorted(finding["id"] for finding in findings if finding not in transient),
         "transient_findings": transient,
         "daemons": services["daemons"],

@@ -14,6 +14,7 @@ from tests.releases.recorded import VERSIONS
 from tests.releases.state import (
     ARCHIVES,
     BOOT,
+    HISTORY,
     KINDS,
     WITH_AUTO_BACKUP,
     WITH_INCIDENTS,
@@ -133,6 +134,12 @@ def check_marker(head, old):
     assert json.loads(marker.read_text()).keys() >= {"name", "machine", "inode", "directory_inode", "born"}
 
 
+def check_history(head, old):
+    found = head.api("GET", HISTORY).data
+    assert [bool(version["refused"]) for version in old["history"]] == [False, True, False]
+    assert all(version.items() <= now.items() for version, now in zip(old["history"], found, strict=True))
+
+
 def check_boot_directory(head, old):
     head.run("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--wait")
     assert what_nodes_load(served(head)) == what_nodes_load(old["served"])
@@ -183,6 +190,8 @@ def test_the_state_opens_whole(machines, archive):
         if "served" in old:  # Since 0.4.0.
             check_findings(head, old)
             check_boot_directory(head, old)
+        if "history" in old:  # Since 0.18.0.
+            check_history(head, old)
         if "auto" in old:  # Since 0.8.0.
             check_auto_values(head, old)
             repair_trash(head)

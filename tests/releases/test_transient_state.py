@@ -53,6 +53,7 @@ def test_the_release_that_introduced_this_state_has_recorded_it():
     assert {"22de2b27-single", "22de2b27-etcd"} <= set(map(archive_id, WITH_OUTAGE))
     assert RELEASES / "22de2b27/state/lost-heads.json" in WITH_DOWNTIMES
     assert {"495157ef-single", "495157ef-etcd"} <= set(map(archive_id, WITH_SECRET))
+    assert "history" in expected(RELEASES / "1e19fc0a/state/single.tar.gz")
 
 
 @pytest.mark.release

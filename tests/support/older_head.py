@@ -1,4 +1,4 @@
-"""What a head of the last release writes."""
+"""What 0.17.0 has stored: a rollback point without a history."""
 
 from datetime import UTC, datetime
 from typing import Any

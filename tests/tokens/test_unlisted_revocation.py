@@ -16,7 +16,6 @@ from agent.tokens.store import TokenStore
 from agent.tokens.token_id import read_token_id
 from tests.support.agents.local_head import LocalHead
 from tests.support.ctl.running import ctl
-from tests.support.ctl.scripted_agent import NO_ROUTE, ok, scripted
 from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.logs import log_lines
 
@@ -112,11 +111,3 @@ async def test_a_record_that_arrives_meanwhile_is_revoked(head: LocalHead, token
     head.records.before_commit = lambda: head.records.commit(Put(Kind.TOKEN, record.uid, record.body))
     assert (await head.data("POST", "/tokens/revoke", {"token": token}))["revoked"]
     assert head.members().revoked == {record.uid}
-
-
-async def test_an_agent_of_the_last_release_gets_only_the_id(tmp_path: Path, token: str) -> None:
-    by_id = f"DELETE /token/{read_token_id(token)}"
-    record = {"subject": "ci", "permissions": [], "issuer": "a" * 32, "expires": "2030-01-01T00:00:00.000Z"}
-    with scripted(tmp_path, {"POST /tokens/revoke": NO_ROUTE, by_id: ok(record)}) as script:
-        assert ctl(script.socket, "token", "revoke", token).returncode == 0
-    assert script.routes == ["POST /tokens/revoke", by_id]

@@ -25,7 +25,7 @@ from agent.peers.messages import PeerResponse
 from agent.records.record_store import ETCD
 from agent.web.request.token_claims import LEEWAY
 
-OLDEST_VERSION = "0.17.0"
+OLDEST_VERSION = "0.18.0"
 """The last release. No older agent can be in a cluster with this one. A newer one decides for itself."""
 
 EtcdClusterId = Annotated[str, Meta(pattern="^[0-9a-fA-F]*$")]

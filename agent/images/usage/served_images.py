@@ -16,8 +16,6 @@ from agent.tls.cluster_members import ClusterMembers
 
 TIMEOUT = 0.5
 """Seconds for another head's answer. `cw-headctl images` then waits for that head's list of files, too."""
-_VERSION_WITHOUT_ROUTE = "0.17.0"
-"""A head of this version cannot tell, and would log each request as a warning."""
 
 ListActive = Callable[[], Awaitable[Mapping[str, str]]]
 """Returns the file of the image in each active set of this head, by the name of the boot configuration."""
@@ -92,8 +90,9 @@ class ServedImages:
         return not self._silent and answers.keys() == {*self._list_askable(), self._members().self_uid}
 
     def _list_askable(self) -> list[str]:
+        """A head without a version has no agent."""
         heads = self._members().heads
-        return [uid for uid in self._list_others() if heads[uid].version not in (None, _VERSION_WITHOUT_ROUTE)]
+        return [uid for uid in self._list_others() if heads[uid].version]
 
     async def _ask(self, uid: str) -> ServedNames | None:
         try:

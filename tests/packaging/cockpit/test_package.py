@@ -17,8 +17,6 @@ from tests.packaging.cockpit.steps import (
     put_files,
     read_object,
     result,
-    row,
-    verdict,
 )
 from tests.support.booted.installing import answering, dpkg, platform
 from tests.support.heads.cluster import Cluster
@@ -77,14 +75,3 @@ def test_the_page_acts_on_a_head_of_the_last_release(log_in, cluster):
     confirm(page)
     expect(result(page)).to_contain_text("Rolled back")
     wait_for(lambda: read_object(old, "/bootconfig/compute")["cmdline"] == "first", "the rollback")
-
-
-@pytest.mark.rare
-def test_an_agent_of_the_last_release_has_no_history(log_in, head, previous):
-    dpkg(head, previous, "--force-confold", "--force-breaks")
-    answering(head)
-    page = log_in("alice")
-    expect(verdict(page)).not_to_contain_text("not known")
-    expect(row(page, "sets", "compute")).to_be_visible()
-    click(page, "History compute")
-    expect(result(page)).to_contain_text("too old to keep a history")

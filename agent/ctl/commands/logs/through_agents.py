@@ -19,7 +19,6 @@ from agent.ctl.client.api import decode
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.event_stream import read_events
 from agent.ctl.client.head_lookup import request_roster
-from agent.ctl.client.old_heads import TOO_OLD, explain_old_head
 from agent.ctl.client.service_lookup import UnknownServiceError, get_services
 from agent.ctl.commands.shared.journal_entries import JournalEntry, format_entry
 from agent.ctl.commands.shared.options import Arguments
@@ -171,12 +170,11 @@ class _Readers:
             audit=arguments.audit,
             engine=arguments.engine,
         )
-        with explain_old_head(self._roster, uid, _DOING):
-            for event, fields in read_events(self._choose_agent(uid), endpoint, _DOING):
-                if event == "done":
-                    return
-                self._cursors[uid] = fields["__CURSOR"]
-                yield _Line(uid, fields)
+        for event, fields in read_events(self._choose_agent(uid), endpoint, _DOING):
+            if event == "done":
+                return
+            self._cursors[uid] = fields["__CURSOR"]
+            yield _Line(uid, fields)
 
     def _choose_agent(self, uid: str) -> AgentEndpoint:
         return self._own_agent if uid == self._roster.own_uid else self._own_agent.on(uid)
@@ -194,7 +192,7 @@ class _Readers:
 
 def _may_pass(failure: CliError | None) -> bool:
     """Return whether a head may answer the next time. A refusal would be repeated."""
-    return failure is None or not (failure.code == TOO_OLD or 400 <= (failure.http_status or 0) < 500)
+    return failure is None or not 400 <= (failure.http_status or 0) < 500
 
 
 def _in_threads(*readers: Callable[[], Iterator[_Line]]) -> Iterator[_Line]:

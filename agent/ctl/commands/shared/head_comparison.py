@@ -9,7 +9,6 @@ from agent.base.text.head_names import name_heads
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster, request_roster
-from agent.ctl.client.old_heads import explain_old_head
 from agent.ctl.client.parallel import run_in_parallel
 from agent.ctl.commands.shared.setting_differences import Difference, HeadSettings, find_differences, find_masked
 from agent.ctl.display.blocks import Block, Diagnostic, Table, Verbatim
@@ -61,10 +60,7 @@ def compare_heads(agent: AgentEndpoint) -> Comparison:
 
 def _request_settings(agent: AgentEndpoint, roster: Roster, uid: str) -> HeadSettings | CliError:
     try:
-        with explain_old_head(roster, uid, _DOING):
-            reply = request(
-                agent.on(None if uid == roster.own_uid else uid), SHOW_CONFIG, doing=_DOING, timeout=_TIMEOUT
-            )
+        reply = request(agent.on(None if uid == roster.own_uid else uid), SHOW_CONFIG, doing=_DOING, timeout=_TIMEOUT)
     except CliError as err:
         return err
     # Only the other heads have masked their secrets.

@@ -1,15 +1,13 @@
 """cw-headctl token ls and revoke."""
 
-from agent.base.api.wire import Changed
-from agent.ctl.client.api import ApiResponse, request
-from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.api import request
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.commands.token import views
 from agent.ctl.commands.token.views import Revocation, TokenList
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.result import Result
 from agent.tokens.token_id import may_be_token, read_token_id
-from agent.tokens.wire import LIST_TOKENS, REVOKE_TOKEN, REVOKE_WHOLE_TOKEN, RevocationRequest, TokenRecord
+from agent.tokens.wire import LIST_TOKENS, REVOKE_TOKEN, REVOKE_WHOLE_TOKEN, RevocationRequest
 
 
 def list_tokens(arguments: Arguments) -> Result[TokenList]:
@@ -25,21 +23,9 @@ def revoke_token(arguments: Arguments) -> Result[Revocation]:
         token_id = read_token_id(arguments.id)
         if token_id is None:
             raise CliError("cannot revoke the token: that is neither an id nor a whole token. Copy it again")
-        reply = _revoke_whole(arguments.agent, token_id, arguments.id)
+        body = RevocationRequest(arguments.id)
+        reply = request(arguments.agent, REVOKE_WHOLE_TOKEN, body, doing=f"revoke token {token_id}")
     else:
         token_id = arguments.id
-        reply = _revoke_id(arguments.agent, token_id)
+        reply = request(arguments.agent, REVOKE_TOKEN.at(token_id), doing=f"revoke token {token_id}")
     return Result(Revocation(token_id, reply.data), views.revoked, json=reply.raw_data, changed=reply.changed)
-
-
-def _revoke_whole(agent: AgentEndpoint, token_id: str, token: str) -> ApiResponse[TokenRecord, Changed]:
-    try:
-        return request(agent, REVOKE_WHOLE_TOKEN, RevocationRequest(token), doing=f"revoke token {token_id}")
-    except CliError as err:
-        if err.code != "no-such-path":
-            raise
-    return _revoke_id(agent, token_id)  # An agent of 0.17.0 revokes only listed tokens.
-
-
-def _revoke_id(agent: AgentEndpoint, token_id: str) -> ApiResponse[TokenRecord, Changed]:
-    return request(agent, REVOKE_TOKEN.at(token_id), doing=f"revoke token {token_id}")
