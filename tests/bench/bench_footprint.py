@@ -11,6 +11,7 @@ import time
 from tests.bench.main_process import main_process
 from tests.bench.processor_time import processor_time
 from tests.bench.sizes import IS_TINY, rounds
+from tests.support.agents.daemon import ROOT, read_allocator_settings
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import PYTHON
 
@@ -54,6 +55,8 @@ def prepare(head: Head) -> None:
     head.write("/etc/bench.ini", CONFIG)
     for name, command in UNITS.items():
         head.write(f"/etc/systemd/system/{name}.service", f"[Service]\nType=notify\nExecStart={command}\n")
+    allocator = " ".join(f"{name}={value}" for name, value in read_allocator_settings(ROOT).items())
+    head.write("/etc/systemd/system/bench-agent.service.d/allocator.conf", f"[Service]\nEnvironment={allocator}\n")
     head.systemctl("daemon-reload")
 
 

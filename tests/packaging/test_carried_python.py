@@ -89,6 +89,13 @@ def test_the_doctor_shows_the_versions(head):
     assert re.search(rf"Python {platform.python_version()}, OpenSSL \d", head.run("cw-headctl", "doctor").stdout)
 
 
+def test_the_agent_has_the_allocator_of_its_unit_and_keeps_its_name(head):
+    process = f"/proc/{head.show(UNIT, 'MainPID')}"
+    assert head.run("cat", f"{process}/cmdline").stdout.split("\0")[:2] == [PYTHON, "-sP"]
+    assert "PYTHONMALLOC=malloc" in head.run("cat", f"{process}/environ").stdout.split("\0")
+    assert head.run("cat", f"{process}/comm").stdout.strip() == NAME[:15]
+
+
 def test_a_deeply_nested_body_takes_no_memory_for_good(head):
     def resident_mib():
         status = head.run("cat", f"/proc/{head.show(UNIT, 'MainPID')}/status").stdout
