@@ -43,6 +43,8 @@ _MAGIC = (
     (0x438, b"\x53\xef\x01\0", "disk image"),  # ext2, ext3 or ext4, cleanly unmounted
 )
 """Offset, bytes and kind. The bytes are in the first `_HEAD_SIZE` bytes of the file."""
+_MAGIC_PATTERN = re.compile(b"|".join(b"(.{%d}%b)" % (at, re.escape(magic)) for at, magic, _ in _MAGIC), re.DOTALL)
+"""Has a group for each row of `_MAGIC`. A search tries it on each unused file."""
 _HEAD_SIZE = 4096
 _ISO_DESCRIPTOR_OFFSET = 16 * 2048
 _ISO_DESCRIPTORS = 8
@@ -61,9 +63,8 @@ def detect_kind(read: ReadAt) -> str:
     if read(_ISO_DESCRIPTOR_OFFSET, 6)[1:] == b"CD001":
         return "ISO 9660"
     head = read(0, _HEAD_SIZE)
-    for offset, magic, kind in _MAGIC:
-        if head.startswith(magic, offset):
-            return kind
+    if (match := _MAGIC_PATTERN.match(head)) and match.lastindex:
+        return _MAGIC[match.lastindex - 1][2]
     if _is_unified_kernel_image(head) or _is_vmlinux(head):
         return "kernel"
     return "disk image" if _has_partition(head) else OTHER_KIND

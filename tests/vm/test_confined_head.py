@@ -93,6 +93,8 @@ def test_setup_starts_the_agent_with_a_linked_store(head: Machine) -> None:
     head.run("cw-headctl setup --store /srv/images --boot /srv/boot --services nginx")
 
     assert ":init_t:" not in read_process_file(head, SERVICE_UNIT, "attr/current")
+    assert read_process_file(head, SERVICE_UNIT, "cmdline").startswith(f"{PYTHON}-sP")  # It has switched to malloc.
+    assert read_process_file(head, SERVICE_UNIT, "comm") == "clusterware-hea"
     assert head.run("restorecon -nvR /etc/{systemd,polkit-1} /{etc,var/lib}/clusterware-head-agent") == ""
 
 

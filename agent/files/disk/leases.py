@@ -8,7 +8,7 @@ import fcntl
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from types import TracebackType
 
@@ -52,7 +52,7 @@ def has_reliable_leases(store: StoreRoot) -> bool:
 
 
 class Lease:
-    """A write lease on an open file. Raises FileNotMovable if the kernel refuses it.
+    """Takes a write lease on an open file, until the context ends. Raises FileNotMovable if the kernel refuses it.
 
     A process that opens the file meanwhile waits until the lease ends, for 45 seconds at most (fs.lease-break-time).
     A lease needs CAP_LEASE, or an own file.
@@ -60,8 +60,6 @@ class Lease:
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
-
-    def __enter__(self) -> Lease:
         try:
             fcntl.fcntl(self._fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         except OSError as err:
@@ -69,6 +67,8 @@ class Lease:
                 raise FileNotMovable(IN_USE) from err
             reason = f"counts as in use, since the kernel refuses a lease: {os.strerror(err.errno or 0)}"
             raise FileNotMovable(Obstacle.error(reason)) from err
+
+    def __enter__(self) -> Lease:
         return self
 
     def __exit__(
@@ -105,18 +105,19 @@ def open_with_lease(store: StoreRoot, file: FileStat) -> Iterator[tuple[int, Lea
             reason = f"belongs to quota project {attributes.project}, and the trash to {store.quota_project}"
             chattr = command("chattr", "-p", str(store.quota_project), path, root=True)
             raise FileNotMovable(Obstacle.with_command(reason, chattr))
-        with ExitStack() as stack:
-            yield fd, _take_lease(store, fd, stack)
+        lease = _take_lease(store, fd)
+        with lease or nullcontext():
+            yield fd, lease
     finally:
         os.close(fd)
 
 
-def _take_lease(store: StoreRoot, fd: int, stack: ExitStack) -> Lease | None:
+def _take_lease(store: StoreRoot, fd: int) -> Lease | None:
     """Where leases are not reliable, the age of a file decides. Then only a sure sign of a user keeps it."""
     if store.filesystem_type in _DELEGATING_FILESYSTEMS:
         return None
     try:
-        return stack.enter_context(Lease(fd))
+        return Lease(fd)
     except FileNotMovable as err:
         if err.obstacle is IN_USE or has_reliable_leases(store):
             raise
