@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from tests.support.documents import MESSAGES, links
+from tests.support.heads.layers import COMPILE_ONCE
 
 pytestmark = [pytest.mark.root, pytest.mark.release]
 
@@ -24,7 +25,7 @@ def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("layout")
     subprocess.run(["make", "-s", "--assume-old=build/lib/installed", "man"], cwd=CHECKOUT, check=True)
     command = [str(CHECKOUT / "packaging/install"), str(CHECKOUT), str(place)]
-    subprocess.run(command, env={**os.environ, **_FOR_RHEL}, umask=0o077, check=True)
+    subprocess.run(command, env=os.environ | COMPILE_ONCE | _FOR_RHEL, umask=0o077, check=True)
     return place
 
 
@@ -68,7 +69,9 @@ def test_a_changed_configuration_is_kept(root: Path) -> None:
     config = root / f"etc/{NAME}/head-agent.ini"
     config.write_text("[head]\n")
 
-    subprocess.run([str(CHECKOUT / "packaging/install"), str(CHECKOUT), str(root)], check=True)
+    subprocess.run(
+        [str(CHECKOUT / "packaging/install"), str(CHECKOUT), str(root)], env=os.environ | COMPILE_ONCE, check=True
+    )
 
     assert config.read_text() == "[head]\n"
 

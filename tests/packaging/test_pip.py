@@ -68,7 +68,7 @@ def assert_complete(environment: Path) -> None:
     assert not (package.parent / "bundled.py").exists()
 
 
-@pytest.mark.parametrize("form", ["wheel", "sdist"])
+@pytest.mark.parametrize("form", ["wheel", pytest.param("sdist", marks=pytest.mark.rare)])
 def test_a_built_file(form, built, place):
     use(wheels.environment(place / "venv", built[form]))
     assert_complete(place / "venv")
@@ -87,6 +87,7 @@ def test_the_sources(form, place):
     assert_complete(place / "venv")
 
 
+@pytest.mark.rare
 def test_pipx(tools, built, place):
     places = {"PIPX_HOME": f"{place}/pipx", "PIPX_BIN_DIR": f"{place}/bin", "PIPX_MAN_DIR": f"{place}/man"}
     wheels.run(tools / "pipx", "install", built["wheel"], **places)

@@ -10,7 +10,7 @@ import pytest
 
 from agent import __version__
 from tests.support.booted.packages import current_tree
-from tests.support.heads.layers import CHECKOUT
+from tests.support.heads.layers import CHECKOUT, COMPILE_ONCE
 
 pytestmark = pytest.mark.release
 
@@ -106,7 +106,7 @@ def test_no_file_is_in_two_packages(tmp_path: Path, current: Path) -> None:
 
 @pytest.mark.parametrize("builder", ["build", "build-cockpit"])
 def test_a_higher_release_number_makes_an_update(tmp_path: Path, builder: str) -> None:
-    package = _build(builder, CHECKOUT, tmp_path, 0o022, PACKAGE_RELEASE="2")
+    package = _build(builder, CHECKOUT, tmp_path, 0o022, PACKAGE_RELEASE="2", **COMPILE_ONCE)
 
     assert subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True) == f"{__version__}-2\n"
     with pytest.raises(subprocess.CalledProcessError) as refused:

@@ -61,18 +61,25 @@ def test_make_builds_for_the_release_on_which_it_runs(built: Path) -> None:
         f"{NAME}-cockpit-{__version__}-1.el9.noarch.rpm",
     }
     assert {"--enablerepo=crb", "rpm-build", *re.findall(r"(?m)^BuildRequires: +(\S+)", spec)} <= asked
-    assert (built / "programs/cw-headctl").read_text().splitlines()[0].endswith("/python/bin/python3.15 -I")
+
+
+@pytest.mark.rare
+def test_make_install_works_on_rhel(tmp_path):
+    rhel.run_make(tmp_path, f"install FOREIGN_OPENSSL=1 DESTDIR={tmp_path}/root")
+    program = tmp_path / f"root/usr/libexec/{NAME}/cw-headctl"
+    assert program.read_text().splitlines()[0].endswith("/python/bin/python3.15 -I")
 
 
 @pytest.mark.patient
-def test_a_python_with_its_own_openssl_is_refused_with_both_ways_on(tmp_path):
+@pytest.mark.parametrize("target", ["build/python", pytest.param("rpm", marks=pytest.mark.rare)])
+def test_a_python_with_its_own_openssl_is_refused_with_both_ways_on(tmp_path, target):
     """The stand-in's system has an older OpenSSL than a Python of conda-forge or uv."""
     carries_openssl = any((CHECKOUT / "build/python/lib").glob("libssl*")) or "_ssl" in sys.builtin_module_names
     if not carries_openssl:
-        assert ".el9." in rhel.run_make(tmp_path, "rpm")
+        assert "Copying Python" in rhel.run_make(tmp_path, "build/python")
         return
     with pytest.raises(RuntimeError, match=r"(?s)OpenSSL of its own.*pyenv install.*make rpm FOREIGN_OPENSSL=1"):
-        rhel.run_make(tmp_path, "rpm")
+        rhel.run_make(tmp_path, target)
     assert not list(tmp_path.glob("checkout/build/packages/*.rpm"))
 
 

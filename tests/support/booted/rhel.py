@@ -30,14 +30,13 @@ mount --bind "$0/bin/python3" /usr/bin/python3
 _BUILD = """
 mount --mkdir -t tmpfs -o noexec none "$0/noexec"
 TMPDIR="$0/noexec" make rpm FOREIGN_OPENSSL=1
-make install FOREIGN_OPENSSL=1 "DESTDIR=$0/installed"
 """
 
 
 def build() -> Path:
-    """Run `make rpm` and `make install` in a new copy of the checkout, unless no source has changed.
+    """Run `make rpm` in a new copy of the checkout, unless no source has changed.
 
-    Returns a directory with the packages, with the arguments of dnf in dnf.log, and with the installed programs.
+    Returns a directory with the packages, and with the arguments of dnf in dnf.log.
     """
     with tempfile.TemporaryDirectory() as directory:
         work = Path(directory)
@@ -51,7 +50,6 @@ def build() -> Path:
         _run(work, tree, _BUILD)
         results = tree / "build/packages"
         shutil.move(work / "dnf.log", results)
-        shutil.move(work / "installed/usr/libexec/clusterware-head-agent", results / "programs")
         shutil.rmtree(kept.parent, ignore_errors=True)
         kept.parent.mkdir(parents=True)
         shutil.move(results, kept.with_suffix(".new"))
@@ -90,6 +88,7 @@ def _run(work: Path, tree: Path, commands: str) -> str:
         "PYTHON": sys.executable,
         "LD_LIBRARY_PATH": str(VERSIONS / "lib"),
         "GI_TYPELIB_PATH": str(VERSIONS / "lib/girepository-1.0"),
+        "zstd_level": "1",  # The default takes two minutes, and no test needs it.
         "MAKEFLAGS": "",  # Those of `make test-release`.
     }
     argv = ["unshare", "--mount", "sh", "-ec", _ENTER + commands, str(work)]
