@@ -25,6 +25,8 @@ PATIENCE = 30.0
 """Real seconds for work that skipped time does not speed up."""
 LONG = 120.0
 """The same for a change of the members of etcd, on a busy machine."""
+POLL_INTERVAL = 0.5
+"""Seconds. A look runs all checks of the doctor, so a shorter one would take a whole core."""
 ROUNDS = 4
 SLACK = Usage(threads=3, descriptors=3, memory=16 * 2**20)
 """Pools grow on demand. What leaks once in each of the ROUNDS exceeds this."""
@@ -113,7 +115,7 @@ def soon(work: Work) -> Work:
                     return
                 except AssertionError as err:
                     failure = err
-                await asyncio.sleep(0.1)
+                await asyncio.sleep(POLL_INTERVAL)
 
     return repeat
 
@@ -126,7 +128,7 @@ async def _wait_for_status(head: Head, accept: Callable[[Findings], bool], skip:
         await head.site.skip(5)
     async with _patience(lambda: f"status has {[(one['detail'], one['todo']) for one in problems]}"):
         while not accept(problems := await head.problems()):  # noqa: ASYNC110
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(POLL_INTERVAL)
     return problems
 
 

@@ -34,14 +34,16 @@ Done = subprocess.CompletedProcess[str]
 def wait_for(condition: Callable[[], Any], what: str, seconds: float = 20.0, pause: float = 0.02) -> Any:
     """Return the first true value of `condition`. Raises TimeoutError, whose text has `what`.
 
-    Most conditions start a process. So the pause grows with the wait, or asking would take a whole core.
+    Most conditions start a process. So the pause grows with the wait and with the time that the condition takes, or
+    asking would take a whole core.
     """
-    began = time.monotonic()
+    began = asked = time.monotonic()
     while not (value := condition()):
-        waited = time.monotonic() - began
-        if waited > seconds:
+        now = time.monotonic()
+        if now - began > seconds:
             raise TimeoutError(f"waited {seconds:g} s for {what}")
-        time.sleep(max(pause, min(waited / 10, 0.25)))
+        time.sleep(max(pause, min((now - began) / 10, 0.25), min(2 * (now - asked), 2.0)))
+        asked = time.monotonic()
     return value
 
 
@@ -172,7 +174,8 @@ class Head:
         drop_in = self.path(f"/etc/systemd/system/{UNIT}.d/70-clock.conf")
         if offset:
             settings = f"LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1 FAKETIME={offset}"
-            settings += " FAKETIME_DONT_FAKE_MONOTONIC=1"
+            # libfaketime's "fix" ends each timed wait for Python's GIL at once, so the agent's threads would spin.
+            settings += " FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_FORCE_MONOTONIC_FIX=0"
             drop_in.parent.mkdir(exist_ok=True)
             drop_in.write_text(f"[Service]\nEnvironment={settings}\n")
         else:
@@ -192,7 +195,7 @@ class Head:
 
     def argv(self, *argv: str) -> list[str]:
         """Return the command line that runs a command in the head as root."""
-        join = 'mkdir -p "$0" && echo $$ > "$0/cgroup.procs" && exec "$@"'
+        join = '{ [ -d "$0" ] || mkdir -p "$0"; } && echo $$ > "$0/cgroup.procs" && exec "$@"'
         group = str(self._groups[0] / "payload/entered")
         enter = ["nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-n", "-p", "-C", "-r", "-w", "--"]
         return ["sh", "-c", join, group, *enter, "env", "-i", *_ENVIRONMENT, *self.environment, *argv]
