@@ -1,6 +1,7 @@
 """A real browser that logs in to Cockpit on the first of three heads."""
 
 import shlex
+from contextlib import contextmanager
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
@@ -8,6 +9,7 @@ from playwright.sync_api import expect, sync_playwright
 from tests.demo import images
 from tests.demo.throwaway import create_objects, furnish
 from tests.packaging.cockpit.steps import PASSWORD, SECONDS, add_users, verdict
+from tests.support.booted.file_groups import hand_over
 from tests.support.heads.cluster import Cluster
 
 PAGE = "cockpit/@localhost/clusterware-head-agent/index.html"
@@ -19,8 +21,8 @@ def desk(heads):
     return heads.host("desk")
 
 
-@pytest.fixture(scope="module")
-def cluster(heads, desk):
+@contextmanager
+def form_cluster(heads):
     """Three heads. The first two have services, and the first has images, and Cockpit with three users."""
     machines = heads.boot_all("head1", "head2", "head3")
     head = machines[0]
@@ -39,6 +41,12 @@ def cluster(heads, desk):
 
 
 @pytest.fixture(scope="module")
+def cluster(heads, desk, pytestconfig):
+    with hand_over(pytestconfig, lambda: form_cluster(heads)) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
 def head(cluster):
     """The head that Cockpit runs on."""
     return cluster.heads[0]
@@ -50,7 +58,8 @@ def browser(desk, cluster, tmp_path_factory):
     program = tmp_path_factory.mktemp("browser") / "chromium"
     program.write_text(f'#!/bin/sh\nexec {shlex.join(desk.argv("chromium-headless-shell"))} "$@"\n')
     program.chmod(0o755)
-    with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program) as launched:
+    options = ["--disable-gpu"]  # Otherwise Chromium emulates one.
+    with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program, args=options) as launched:
         yield launched
 
 

@@ -2,9 +2,11 @@
 
 import subprocess
 from collections.abc import Generator, Iterator
+from contextlib import contextmanager
 
 import pytest
 
+from tests.support.booted.file_groups import hand_over
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import UNIT
@@ -19,14 +21,20 @@ SLACK = 10.0
 """Additional seconds for a busy machine."""
 
 
-@pytest.fixture(scope="module")
-def cluster(heads: Heads) -> Iterator[Cluster]:
-    """Boot the heads once for a file: an idle cluster would take the processor from others. Tests use `three`."""
+@contextmanager
+def _form_three(heads: Heads) -> Iterator[Cluster]:
     made = Cluster(heads, config=CONFIG)
     machines = heads.boot_all("three1", "three2", "three3")
     made.start(machines)
     yield made
     heads.shut_down_all(machines)
+
+
+@pytest.fixture(scope="module")
+def cluster(heads: Heads, pytestconfig: pytest.Config) -> Iterator[Cluster]:
+    """Once for a file or its group: an idle cluster would take the processor from others. Tests use `three`."""
+    with hand_over(pytestconfig, lambda: _form_three(heads)) as made:
+        yield made
 
 
 @pytest.fixture
