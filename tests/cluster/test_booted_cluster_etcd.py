@@ -1,19 +1,73 @@
-"""The database on three booted heads, when members of etcd or their links fail."""
+"""The database on three booted heads, when members of etcd or their links fail, or go back to a snapshot."""
 
 import json
+import re
 import signal
+import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.support.booted.shared_cluster import SLACK, TIMEOUT
-from tests.support.heads.cluster import ETCD, Cluster, everywhere
-from tests.support.heads.head import Head, wait_for
+from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere, stop_with_etcd
+from tests.support.heads.head import UNIT, Head, wait_for
+from tests.support.heads.operations import recovers, replace_state
 from tests.support.heads.writing import missing, remove, writing
 
 pytestmark = pytest.mark.release
 
 PEER_PORT = 52392
+
+
+def image_names(head: Head) -> set[str]:
+    return {image["name"] for image in head.api("GET", "/images").body.get("data", {}).values()}
+
+
+def start_agents(*heads: Head) -> None:
+    for head in heads:
+        head.systemctl("start", "--no-block", "clusterware-head-agent.socket", UNIT)
+
+
+@pytest.mark.parametrize(("first", "second"), [(1, 10), pytest.param(60, 1, marks=pytest.mark.rare)])
+def test_a_head_saves_its_records_when_the_others_were_restored_from_snapshots(
+    three: Cluster, first: int, second: int
+) -> None:
+    """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed.
+
+    The third head saves its records in a backup, whichever history is longer.
+    """
+    *restored, off = three.heads
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(stop_with_etcd, three.heads))
+    snapshots = [subprocess.check_output(["tar", "-C", head.path(STATE), "-cf", "-", "."]) for head in restored]
+    start_agents(*three.heads)
+    recovers(three)
+    for number in range(first):
+        image = off.api("POST", "/images", {"name": f"first-history-{first}-{number}"}).data
+    wait_for(lambda: image.encode() in off.path(f"{STATE}/current/records.db").read_bytes(), "the copy", 60)
+    three.run.power_off(off)
+    for head in restored:  # An orderly stop would wait for the head that is off.
+        head.systemctl("stop", "--no-block", "clusterware-head-agent.socket", UNIT, ETCD)
+        head.systemctl("kill", "--signal=KILL", UNIT, ETCD, check=False)
+        stop_with_etcd(head)
+    for head, snapshot in zip(restored, snapshots, strict=True):
+        replace_state(head, snapshot)
+    start_agents(*restored)
+    everywhere(restored, lambda head: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum", 60)
+    for number in range(second):
+        assert restored[0].api("POST", "/images", {"name": f"second-history-{second}-{number}"}).status == 201
+
+    three.run.power_on(off)
+
+    check = ("cw-headctl", "database", "check")
+    wait_for(lambda: restored[0].run(*check, check=False).returncode == 0, "the same records", 120, pause=1)
+    recovers(three)
+    wait_for(lambda: image_names(off) == image_names(restored[0]), "both heads to list the same images")
+    backup = re.findall(r"run here: cw-headctl database restore ([\w.]+)", off.journal())[-1]
+    assert backup in off.run("cw-headctl", "database", "backups").stdout
+    off.run("cw-headctl", "database", "restore", backup, "--yes")
+    everywhere(three.heads, lambda head: head.api("GET", f"/image/{image}").status == 200, "the saved records")
 
 
 def test_no_acknowledged_write_is_lost_with_the_leader(three: Cluster) -> None:

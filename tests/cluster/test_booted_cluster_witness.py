@@ -7,7 +7,7 @@ from tests.support.heads import Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 
-pytestmark = [pytest.mark.release, pytest.mark.rare]
+pytestmark = pytest.mark.release
 
 FAILING = "[Service]\nExecStart=/bin/false\n[Install]\nWantedBy=multi-user.target\n"
 

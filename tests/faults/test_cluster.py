@@ -102,20 +102,24 @@ async def test_etcd_is_full(site: Site) -> None:
     await soon(head.writes_records)()
 
 
-async def test_the_own_member_is_gone_and_hangs(site: Site) -> None:
+async def test_the_own_member_hangs(site: Site) -> None:
     (head, other, _), (member, _, _) = await with_own_members(site)
-    member.has_power = False
-    await member.end(signal.SIGKILL)
-    await is_named(head, "etcd member does not answer", "journalctl -u clusterware-head-agent-etcd")
-    await rest_works(head, everything(head), pause=1)
-    member.has_power = True
-    await soon(partial(is_well, head))()
-
     with member.frozen():
         await is_named(other, "2 of 3 voters", "journalctl -u clusterware-head-agent-etcd")
         await is_named(head, "etcd member does not answer", "journalctl -u clusterware-head-agent-etcd")
         await rest_works(head, everything(head), pause=1)
     await soon(partial(is_well, other))()
+    await soon(partial(is_well, head))()
+
+
+@pytest.mark.rare
+async def test_the_own_member_is_gone(site: Site) -> None:
+    (head, _, _), (member, _, _) = await with_own_members(site)
+    member.has_power = False
+    await member.end(signal.SIGKILL)
+    await is_named(head, "etcd member does not answer", "journalctl -u clusterware-head-agent-etcd")
+    await rest_works(head, everything(head), pause=1)
+    member.has_power = True
     await soon(partial(is_well, head))()
 
 

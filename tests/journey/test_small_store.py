@@ -39,8 +39,8 @@ def wait_for_unused(head, count):
     wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == count, "files.min_age to pass", 60, 0.5)
 
 
-@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.rare)])
-def test_the_timer_keeps_the_store_from_growing(size):
+@pytest.mark.parametrize(("size", "weeks"), [(1, 2), pytest.param(3, 4, marks=pytest.mark.rare)])
+def test_the_timer_keeps_the_store_from_growing(size, weeks):
     page = Page("how-to/clean-up.md")
     with Heads() as run:
         heads = run.boot_all(*(f"head{number + 1}" for number in range(size)))
@@ -51,7 +51,7 @@ def test_the_timer_keeps_the_store_from_growing(size):
         one.run("sh", "-c", page.command("systemctl enable").text)
         one.run("sh", "-ec", BUILD + FIRST_DAY)
 
-        for _ in range(4):
+        for _ in range(weeks):
             one.run("sh", "-ec", BUILD + WEEK, timeout=180)
             for head in heads:
                 wait_for_unused(head, REPLACED_IN_A_WEEK)

@@ -129,15 +129,27 @@ def evict_and_rejoin(cluster, head, by):
         wait_for(lambda one=one: one.api("GET", "/readyz").status == 200, f"{one.name} to have its vote", 60)
 
 
-def test_each_version_evicts_and_leaves_the_other(cluster):
-    old, new, late = cluster.heads
-    for head in (late, new):  # With three heads, and then with two.
-        evict_and_rejoin(cluster, new, by=old)
-        evict_and_rejoin(cluster, old, by=new)
-        head.run("cw-headctl", "leave", "--yes", timeout=120)
-        cluster.heads.remove(head)
-        cluster.settled()
-        write_everywhere(cluster, f"without-{head.name}")
+def leave(cluster, head):
+    head.run("cw-headctl", "leave", "--yes", timeout=120)
+    cluster.heads.remove(head)
+    cluster.settled()
+    write_everywhere(cluster, f"without-{head.name}")
+    assert list(head.api("GET", "/heads").data) == [head.uid]
 
-    assert list(new.api("GET", "/heads").data) == [new.uid]
+
+@pytest.mark.parametrize("size", [3, pytest.param(2, marks=pytest.mark.rare)])
+def test_each_version_evicts_and_leaves_the_other(cluster, size):
+    """An old head leaves the three, and the new one the two."""
+    old, new, *_ = cluster.heads
+    while len(cluster.heads) > size:
+        leave(cluster, cluster.heads[-1])
+    evict_and_rejoin(cluster, new, by=old)
+    evict_and_rejoin(cluster, old, by=new)
+    leave(cluster, cluster.heads[-1])
+
+
+def test_the_new_head_leaves_the_last_old_one(cluster):
+    old, *others = cluster.heads
+    for head in reversed(others):
+        leave(cluster, head)
     assert list(old.api("GET", "/heads").data) == [old.uid]

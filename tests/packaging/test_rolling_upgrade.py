@@ -141,7 +141,8 @@ def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, curr
     assert last.show(UNIT, "LoadState") == "not-found"
 
 
-@pytest.mark.parametrize("size", [2, pytest.param(4, marks=pytest.mark.rare)])
+@pytest.mark.rare
+@pytest.mark.parametrize("size", [2, 4])
 def test_no_write_is_refused_while_the_members_take_new_settings(bare, previous, current, size) -> None:
     with cluster_of(bare, previous, *(f"size{size}{number}" for number in range(size))) as made:
         with watching(made.heads, every=0.3) as seen:

@@ -5,17 +5,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests.releases.recorded import FORMATS
 from tests.support.booted import packages
 from tests.support.booted.installing import SOCKET_UNIT, dpkg, platform
 from tests.support.heads.cluster import Cluster, ca_sha256, everywhere, failing
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.writing import missing, writing
 
-pytestmark = [pytest.mark.release, pytest.mark.rare]
+pytestmark = pytest.mark.release
 
 CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
-FIRST = "674b54b"
-LATER_FORMATS = ("c16ca8e", "842a7bb6", "6ac257f5", "60125c55", "12814135", "c15d7057")
+FIRST, *LATER_FORMATS = FORMATS
 
 
 @pytest.fixture
@@ -114,6 +114,7 @@ def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_head
     everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "database members"}), "all members", 60)
 
 
+@pytest.mark.rare
 def test_two_heads_on_sqlite_keep_all_objects(bare, old_heads, current):
     first, second = heads = old_heads(FIRST, "apart1", "apart2")
     cluster = Cluster(bare, [first])
@@ -142,6 +143,7 @@ def test_two_heads_on_sqlite_keep_all_objects(bare, old_heads, current):
     everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "upgrade"}), "no finding", 60)
 
 
+@pytest.mark.rare
 @pytest.mark.parametrize("commit", LATER_FORMATS)
 def test_a_cluster_of_each_later_format_opens_whole(bare, old_heads, current, commit):
     heads = old_heads(commit, *(f"f{commit[:6]}-{number}" for number in range(3)))
@@ -169,6 +171,7 @@ def test_a_cluster_of_each_later_format_opens_whole(bare, old_heads, current, co
     wait_for(lambda: unused(heads[0]) == ["spare"], "the references of all heads")
 
 
+@pytest.mark.rare
 def test_a_head_before_the_last_release_joins_in_neither_direction(bare, old_heads, current):
     old, new = old_heads("5572d31f", "refused-old", "refused-new")
     install(new, current)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.config.auto_file import AUTO_BACKUP
 from tests.releases.incidents import STUCK_FILE, wait_for_finding
-from tests.releases.recorded import VERSIONS
+from tests.releases.recorded import FORMATS, VERSIONS
 from tests.releases.state import (
     ARCHIVES,
     BOOT,
@@ -29,6 +29,8 @@ from tests.support.heads.head import AUTO_CONFIG, SOCKET, UNIT, wait_for
 
 pytestmark = pytest.mark.release
 
+NOTHING_NEW = ("6fcd1f09", "11c014f2", "0470ade8", "871569f7", "5572d31f", "f9610c4c")
+"""The releases whose archives have no file, table or field that an earlier one lacks."""
 SET = r"\.sets/[0-9a-f]+"
 
 
@@ -41,6 +43,22 @@ def machines():
         head.run("rm", "/etc/ssh/ssh_host_ed25519_key", "/etc/ssh/ssh_host_ed25519_key.pub")
         yield head, run.host("client")
         head.crash()
+
+
+def select_for_ci(archives, is_in_ci):
+    """The other archives have the same form as one of these, so `make test-rare` has them."""
+    return [archive if is_in_ci(archive) else pytest.param(archive, marks=pytest.mark.rare) for archive in archives]
+
+
+def select_oldest_and_newest(archives):
+    releases = [release for release in VERSIONS if any(archive.parts[-3] == release for archive in archives)]
+    return select_for_ci(archives, lambda archive: archive.parts[-3] in (releases[0], releases[-1]))
+
+
+def has_a_form_of_its_own(archive):
+    """The two archives of a release differ only in the engine of their records."""
+    release = archive.parts[-3]
+    return release in FORMATS if archive.name == "etcd.tar.gz" else release not in NOTHING_NEW
 
 
 def unpack(head, archive):
@@ -163,7 +181,7 @@ def test_each_release_has_state():
     assert len(ARCHIVES) >= 8
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=archive_id)
+@pytest.mark.parametrize("archive", select_for_ci(ARCHIVES, has_a_form_of_its_own), ids=archive_id)
 def test_the_state_opens_whole(machines, archive):
     (head, client), old = machines, expected(archive)
     start_with(head, archive)
@@ -213,7 +231,7 @@ def test_the_state_opens_whole(machines, archive):
         assert names(head) == before - {"after-backup", "lost", "on-etcd", "pruned"}
 
 
-@pytest.mark.parametrize("archive", WITH_AUTO_BACKUP, ids=archive_id)
+@pytest.mark.parametrize("archive", select_oldest_and_newest(WITH_AUTO_BACKUP), ids=archive_id)
 def test_the_backup_replaces_a_deleted_auto_file(machines, archive):
     head, _ = machines
     unpack(head, archive)
@@ -222,7 +240,7 @@ def test_the_backup_replaces_a_deleted_auto_file(machines, archive):
     check_auto_values(head, expected(archive), origin="head-agent.auto.ini")
 
 
-@pytest.mark.parametrize("archive", WITH_INCIDENTS, ids=archive_id)
+@pytest.mark.parametrize("archive", select_oldest_and_newest(WITH_INCIDENTS), ids=archive_id)
 def test_failed_file_operations_are_reported_until_their_repair(machines, archive):
     head, _ = machines
     unpack(head, archive)

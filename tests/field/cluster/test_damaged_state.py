@@ -1,14 +1,12 @@
 """A cluster of three heads survives a state directory that is copied, damaged, restored or on a failing disk."""
 
 import re
-import subprocess
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere, failing, stop_with_etcd, wait_for_etcd
+from tests.support.heads.cluster import STATE, Cluster, everywhere, failing, stop_with_etcd, wait_for_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.operations import copied_state, recovers, replace_state, reports
 from tests.support.machine.disk_faults import frozen
@@ -26,15 +24,6 @@ def doctor(head: Head) -> str:
 def run_advice(head: Head, pattern: str) -> None:
     """Run the command in the output of `doctor` that matches the pattern."""
     head.run("sh", "-ec", wait_for(lambda: re.findall(pattern, doctor(head)), "the advice", pause=0.5)[0])
-
-
-def image_names(head: Head) -> set[str]:
-    return {image["name"] for image in head.api("GET", "/images").body.get("data", {}).values()}
-
-
-def start_agents(*heads: Head) -> None:
-    for head in heads:
-        head.systemctl("start", "--no-block", "clusterware-head-agent.socket", UNIT)
 
 
 @pytest.fixture(scope="module")
@@ -110,47 +99,6 @@ def test_doctor_reports_a_removed_etcd_package(cluster: Cluster) -> None:
     output = doctor(head)
     head.run("mv", "/usr/bin/etcd.removed", "/usr/bin/etcd")
     assert "there is no /usr/bin/etcd. Run: apt-get install" in output
-
-
-@pytest.mark.parametrize(("first", "second"), [(1, 10), (60, 1)])
-def test_a_head_saves_its_records_when_the_others_were_restored_from_snapshots(
-    cluster: Cluster, first: int, second: int
-) -> None:
-    """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed.
-
-    The third head saves its records in a backup, whichever history is longer.
-    """
-    *restored, off = cluster.heads
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(stop_with_etcd, cluster.heads))
-    snapshots = [subprocess.check_output(["tar", "-C", head.path(STATE), "-cf", "-", "."]) for head in restored]
-    start_agents(*cluster.heads)
-    recovers(cluster)
-    for number in range(first):
-        image = off.api("POST", "/images", {"name": f"first-history-{first}-{number}"}).data
-    wait_for(lambda: image.encode() in off.path(f"{STATE}/current/records.db").read_bytes(), "the copy", 60)
-    cluster.run.power_off(off)
-    for head in restored:  # An orderly stop would wait for the head that is off.
-        head.systemctl("stop", "--no-block", "clusterware-head-agent.socket", UNIT, ETCD)
-        head.systemctl("kill", "--signal=KILL", UNIT, ETCD, check=False)
-        stop_with_etcd(head)
-    for head, snapshot in zip(restored, snapshots, strict=True):
-        replace_state(head, snapshot)
-    start_agents(*restored)
-    everywhere(restored, lambda head: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum", 60)
-    for number in range(second):
-        assert restored[0].api("POST", "/images", {"name": f"second-history-{second}-{number}"}).status == 201
-
-    cluster.run.power_on(off)
-
-    check = ("cw-headctl", "database", "check")
-    wait_for(lambda: restored[0].run(*check, check=False).returncode == 0, "the same records", 120, pause=1)
-    recovers(cluster)
-    wait_for(lambda: image_names(off) == image_names(restored[0]), "both heads to list the same images")
-    backup = re.findall(r"run here: cw-headctl database restore ([\w.]+)", off.journal())[-1]
-    assert backup in off.run("cw-headctl", "database", "backups").stdout
-    off.run("cw-headctl", "database", "restore", backup, "--yes")
-    everywhere(cluster.heads, lambda head: head.api("GET", f"/image/{image}").status == 200, "the saved records")
 
 
 def test_no_other_voter_may_stop_while_the_state_disk_of_one_hangs(cluster: Cluster) -> None:

@@ -7,10 +7,10 @@ import pytest
 
 from tests.field.cluster.helpers import url_of
 from tests.support.heads import Heads
-from tests.support.heads.cluster import Cluster, everywhere, failing
+from tests.support.heads.cluster import Cluster, failing
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.network import FIREWALLS
-from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
+from tests.support.heads.operations import problems, recovers, reports, set_address
 
 pytestmark = [pytest.mark.release, pytest.mark.rare]
 
@@ -24,16 +24,6 @@ class TestTwoHeads:
         cluster.settled()
         yield cluster
         heads.shut_down_all(cluster.heads)
-
-    def test_both_heads_can_reboot_at_the_same_moment(self, cluster: Cluster) -> None:
-        """CorfuDB/CorfuDB#2209. Both give up their votes. No reboot leaves the data of a member behind."""
-        for head in cluster.heads:
-            head.run("systemctl", "poweroff", "--no-block", check=False)
-        everywhere(cluster.heads, lambda head: not head.is_on, "to be off", 60)
-        for head in cluster.heads:
-            head.power_on()
-        recovers(cluster)
-        assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
 
     @pytest.mark.parametrize("firewall", FIREWALLS)
     def test_a_head_behind_a_closed_firewall_names_it_and_evicts_nobody(self, cluster: Cluster, firewall: str) -> None:

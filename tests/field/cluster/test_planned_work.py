@@ -45,8 +45,8 @@ def maintain(cluster, head):
 
 def test_maintenance_raises_no_alarm_and_a_lost_quorum_does(heads):
     cluster = Cluster(heads)
-    first, second, third = booted = heads.boot_all("planned1", "planned2", "planned3")
-    cluster.start([first, second])
+    first, second = booted = heads.boot_all("planned1", "planned2")
+    cluster.start(booted)
     cluster.settled(seconds=90)
     first.run("cw-headctl", "repos", "add", "site", "--url", "http://mirror.example/el9")
     first.run(*re.search(r"cw-headctl --all-heads status --ignore \w+", mail(first))[0].split(), check=False)
@@ -67,11 +67,13 @@ def test_maintenance_raises_no_alarm_and_a_lost_quorum_does(heads):
     assert not re.search("-> wait|firewall", wait_for(advice, "the way back", 90, pause=1))
     join = first.run("cw-headctl", "token", "--join", timeout=120).stdout.strip()
     second.run("sh", "-c", f"{join} --force", timeout=120)
-
-    cluster.add([third])
     cluster.settled(seconds=90)
-    maintain(cluster, third)
     heads.shut_down_all(booted)
+
+
+@pytest.mark.rare
+def test_the_maintenance_of_one_of_three_heads_raises_no_alarm(three):
+    maintain(three, three.heads[2])
 
 
 def test_restarts_on_a_full_state_disk_are_no_losses(fresh):

@@ -1,4 +1,4 @@
-"""Two booted heads that are rebooted in turn, or lose power together."""
+"""Two booted heads that are rebooted in turn or at once, or lose power together."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster
+from tests.support.heads.cluster import Cluster, everywhere
 from tests.support.heads.head import wait_for
+from tests.support.heads.operations import member_directories, recovers
 from tests.support.heads.writing import missing, writing
 
 pytestmark = pytest.mark.release
@@ -43,6 +44,18 @@ def test_writes_continue_while_the_heads_reboot_in_turn(cluster: Cluster) -> Non
     second.power_on()
     wait_for(lambda: second.api("GET", "/readyz").status == 200, "the head to be ready", 60)
     assert cluster.voters() == 2
+
+
+def test_both_heads_can_reboot_at_the_same_moment(cluster: Cluster) -> None:
+    """CorfuDB/CorfuDB#2209. Both give up their votes. No reboot leaves the data of a member behind."""
+    cluster.settled()
+    for head in cluster.heads:
+        head.run("systemctl", "poweroff", "--no-block", check=False)
+    everywhere(cluster.heads, lambda head: not head.is_on, "to be off", 60)
+    for head in cluster.heads:
+        head.power_on()
+    recovers(cluster)
+    assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
 
 
 def test_no_acknowledged_write_is_lost_when_both_heads_lose_power(cluster: Cluster) -> None:

@@ -160,7 +160,6 @@ def test_a_replaced_boot_directory_fails_and_stale_menus_stop_a_cleanup(site: He
     assert_recovered(site, site.store)
 
 
-@pytest.mark.rare
 def test_a_replaced_state_directory_fails_and_the_advice_keeps_the_latest_records(site: Head) -> None:
     start(site, config=f"[state]\ndirectory = {DATA}/state\n")
     shell(site, COPY)

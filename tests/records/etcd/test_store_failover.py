@@ -127,13 +127,14 @@ async def test_no_acknowledged_write_is_lost_if_the_leader_hangs(plain: Etcd) ->
 
 
 @pytest.mark.parametrize(
-    "program",
+    ("program", "stops"),
     [
-        pytest.param(ETCD, id="usual"),
-        pytest.param(Path("build/etcd-3.5"), id="3.5", marks=pytest.mark.fetched("etcd-3.5")),
+        pytest.param(ETCD, 4, id="usual"),  # etcd 3.4 takes seconds for each stop.
+        pytest.param(ETCD, 20, id="often", marks=pytest.mark.rare),
+        pytest.param(Path("build/etcd-3.5"), 20, id="3.5", marks=pytest.mark.fetched("etcd-3.5")),
     ],
 )
-async def test_each_write_is_made_once_while_its_member_shuts_down(program, monkeypatch):
+async def test_each_write_is_made_once_while_its_member_shuts_down(program, stops, monkeypatch):
     """Unlike a killed member, it still answers the requests in progress, with errors of its gRPC library."""
     monkeypatch.setattr("tests.support.etcd.members.ETCD", program)
 
@@ -145,7 +146,7 @@ async def test_each_write_is_made_once_while_its_member_shuts_down(program, monk
         assert [record.uid for record in await store.list_records(Kind.IMAGE)] == written
 
     with etcd(3, tls=True) as cluster:
-        for stop in range(20):
+        for stop in range(stops):
             _, member, _ = await roles(cluster)
             async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
                 for number in range(8):
