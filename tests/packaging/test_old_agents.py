@@ -121,6 +121,7 @@ def test_each_command_works_or_says_why_not(boot, current):
     assert ("clusterware-x" in watched.stdout, watched.stderr) == (True, "")
 
 
+@pytest.mark.rare
 def test_join_and_recover(boot, bare, current):
     first, second = heads = boot(), boot()
     for head in heads:

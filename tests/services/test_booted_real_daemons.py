@@ -101,7 +101,10 @@ def test_under_the_default_patterns_chrony_outlives_its_alias(fresh):
     assert units.head.systemctl("is-enabled", service) == "enabled"
 
 
-@pytest.mark.parametrize(("package", "alias"), [("openssh-server", "sshd.service"), ("chrony", "chronyd.service")])
+@pytest.mark.parametrize(
+    ("package", "alias"),
+    [("openssh-server", "sshd.service"), pytest.param("chrony", "chronyd.service", marks=pytest.mark.rare)],
+)
 def test_systemd_keeps_track_of_a_daemon_that_gets_its_alias_back(fresh, package, alias):
     """If a unit names the alias, systemd keeps a stub, whose state may replace the daemon's (systemd/systemd#14141)."""
     units, service = start(fresh(), package)

@@ -242,6 +242,7 @@ def test_the_stop_of_an_upheld_daemon_fails_and_its_advice_works(units: UnitFile
     assert done.returncode == 1
     assert "upheld by clusterware-stack" in done.stdout
     assert "kill" not in done.stdout
+    units.head.systemctl("start", upheld)  # systemd's own attempt is lost if it meets the stop job of the daemon.
     units.head.run("sh", "-c", units.result("stop", daemon)["detail"].partition("Run: ")[2])
     assert units.state(daemon) == "inactive"
 

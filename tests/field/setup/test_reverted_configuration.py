@@ -55,7 +55,11 @@ def generated_files(head):
 
 @pytest.mark.parametrize(
     "mistake",
-    [f"[head]\nuid = {WRONG_UID}", f"[auth]\nssh_key = {KEY}.pub", f"{OTHER_VALUES}[api]\nlisten = [::]:{ETCD_PORT}"],
+    [
+        f"[head]\nuid = {WRONG_UID}",
+        pytest.param(f"[auth]\nssh_key = {KEY}.pub", marks=pytest.mark.rare),
+        f"{OTHER_VALUES}[api]\nlisten = [::]:{ETCD_PORT}",
+    ],
     ids=["uid", "public key", "taken address"],
 )
 def test_the_old_file_and_setup_undo_a_setup(head, mistake):
@@ -80,7 +84,10 @@ def test_the_agent_starts_as_before_without_the_auto_file(head):
     assert generated_files(head) == files
 
 
-@pytest.mark.parametrize(("section", "key", "wrong"), [("head", "uid", WRONG_UID), ("auth", "ssh_key", f"{KEY}.pub")])
+@pytest.mark.parametrize(
+    ("section", "key", "wrong"),
+    [pytest.param("head", "uid", WRONG_UID, marks=pytest.mark.rare), ("auth", "ssh_key", f"{KEY}.pub")],
+)
 def test_a_wrong_value_that_is_stored_already_is_located_and_corrected(head, section, key, wrong):
     before = values_in_use(head)
     head.run(

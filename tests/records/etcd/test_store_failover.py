@@ -143,7 +143,16 @@ async def test_each_write_is_made_once_while_its_member_shuts_down(program, stop
         while member.process is not None:
             written.append(f"{len(written):032}")
             await store.commit(Put(Kind.IMAGE, written[-1], {}, expect=ABSENT))
-        assert [record.uid for record in await store.list_records(Kind.IMAGE)] == written
+        assert await eventually(lambda: list_uids(store), lambda uids: uids is not None) == written
+
+    async def list_uids(store):
+        """A store refuses to read until its watch, which moves to another member, has brought its last write."""
+        try:
+            return [record.uid for record in await store.list_records(Kind.IMAGE)]
+        except Unavailable as err:
+            if err.code != "behind":
+                raise
+            return None
 
     with etcd(3, tls=True) as cluster:
         for stop in range(stops):
