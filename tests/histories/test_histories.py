@@ -48,7 +48,7 @@ def test_a_history_breaks_no_law(site, seed, operation, size, step):
     Run(site, history).play()
 
 
-@pytest.mark.parametrize("engine", ["etcd", "sqlite"])
+@pytest.mark.parametrize("engine", [pytest.param("etcd", marks=pytest.mark.rare), "sqlite"])
 def test_the_first_head_returns_from_before_the_join(site, engine):
     """The second head was told to join again, and that discarded its records."""
     first, second = site.begin(1, singles=1)

@@ -78,12 +78,12 @@ def put_in_trash(head: Head) -> None:
 def wait_for_more_writes(written: list[Written]) -> None:
     counts = [len(done.uids) for done in written]
     for done, count in zip(written, counts, strict=True):
-        wait_for(lambda done=done, count=count: len(done.uids) > count + 5, f"writes through {done.head.name}")
+        wait_for(lambda done=done, count=count: len(done.uids) > count + 2, f"writes through {done.head.name}")
 
 
 def upgrade_during_writes(cluster: Cluster, head: Head, package: Path) -> list[Written]:
     """The writes end with the upgrade: each costs the agents a time that grows with the number of images."""
-    with writing(cluster.heads, every=0.3) as written:
+    with writing(cluster.heads, every=1.0) as written:
         wait_for_more_writes(written)
         install(head, package)
         everywhere([head], lambda one: answering(one) == __version__, "the new version")

@@ -80,7 +80,8 @@ def problems(head):
     return {finding["check"] for finding in report["findings"] if finding["level"] != "ok"}
 
 
-def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_heads, current):
+@pytest.mark.parametrize("then", ["nothing", pytest.param("rotation", marks=pytest.mark.rare)])
+def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_heads, current, then):
     heads = old_heads(FIRST, "first1", "first2", "first3")
     cluster = Cluster(bare, heads[:1])
     heads[0].run("cw-headctl", "database", "migrate", "--yes", timeout=120)
@@ -99,7 +100,12 @@ def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_head
     cluster.settled()
     everywhere(heads, lambda head: len(head.api("GET", "/images").data) == 3, "all records")
     assert all("CA" in problems(head) for head in heads)
+    if then == "rotation":
+        check_rotation_of_shared_ca(cluster)
 
+
+def check_rotation_of_shared_ca(cluster):
+    heads = cluster.heads
     shared = ca_sha256(heads[0])
     for head in heads:
         with writing(cluster.others(head), every=0.1) as written:

@@ -80,7 +80,7 @@ class _Refused(ValueError):
 def _create(head: Head, name: str) -> str:
     connection = http.client.HTTPConnection("head")
     with socket.socket(socket.AF_UNIX) as connection.sock:
-        connection.sock.settimeout(20)
+        connection.sock.settimeout(60)  # A write waits for the restart of its agent, which a busy machine delays.
         connection.sock.connect(str(head.path(SOCKET)))
         connection.request("POST", "/api/v1/images", json.dumps({"name": name}))
         response = connection.getresponse()
