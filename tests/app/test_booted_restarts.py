@@ -161,6 +161,9 @@ def test_connections_do_not_start_a_badly_configured_agent_for_ever(fresh: Calla
     one = fresh()
     one.configure()
     one.write(CONFIG, "[files]\nrot = /x\n")
+    # Whether twenty starts fit into the unit's interval depends on the load. Five do not fit into systemd's default.
+    one.write("/run/systemd/system/clusterware-head-agent.socket.d/sooner.conf", "[Socket]\nTriggerLimitBurst=5\n")
+    one.systemctl("daemon-reload")
     one.systemctl("start", "clusterware-head-agent.socket")
 
     def refused() -> bool:
@@ -169,7 +172,7 @@ def test_connections_do_not_start_a_badly_configured_agent_for_ever(fresh: Calla
 
     wait_for(refused, "the socket to give up", 120)
     assert one.show("clusterware-head-agent.socket", "Result") == "trigger-limit-hit"
-    assert len([line for line in one.journal().splitlines() if line.startswith("Configuration refused")]) <= 21
+    assert len([line for line in one.journal().splitlines() if line.startswith("Configuration refused")]) <= 6
     assert f"{CONFIG}:2: [files] rot" in one.run("cw-headctl", "status", check=False).stderr
     assert CONFIG not in one.run("cw-headctl", "--socket", "/run/other.sock", "status", check=False).stderr
 

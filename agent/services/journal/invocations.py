@@ -89,12 +89,15 @@ class Invocation:
     @property
     def harmless_output(self) -> list[Entry]:
         """What it wrote at its start, if it then ran well until it was stopped."""
-        started = self.find(STARTED)
-        if started is None or self.find(STOPPING) is None or self.find(UNIT_FAILED):
+        started, stopping = self.find(STARTED), self.find(STOPPING)
+        if started is None or stopping is None or self.find(UNIT_FAILED):
+            return []
+        end_of_start = time_of(started) + _STARTUP_TIME
+        if time_of(stopping) <= end_of_start:  # A restart by hand can hit a run of a crash loop before it fails.
             return []
         # A daemon survives a wrong configuration at a reload, but not at its next start.
         startup = takewhile(lambda entry: entry.get("MESSAGE_ID") not in (RELOADING, STOPPING), self.entries)
-        return [entry for entry in startup if time_of(entry) <= time_of(started) + _STARTUP_TIME]
+        return [entry for entry in startup if time_of(entry) <= end_of_start]
 
     def find(self, message_id: str) -> Entry | None:
         """Return the first entry with a MESSAGE_ID."""

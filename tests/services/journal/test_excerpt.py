@@ -21,7 +21,7 @@ RUNNING = {(start.daemon, start.fault): start for start in read_failures(STARTS)
 MISQUOTED = {("slurmctld", "busy port"), ("ssh", "open permissions"), ("mosquitto", "busy port")}
 EXITED = Unit("x.service", active_state="failed", result="exit-code", invocation_id="1")
 STARTED = f"0 6 systemd:{ids.STARTED} Started"
-STOPPING = f"500 6 systemd:{ids.STOPPING} Stopping"
+STOPPING = f"2000 6 systemd:{ids.STOPPING} Stopping"
 FAILED = f"600 4 systemd:{ids.UNIT_FAILED} Failed with result"
 
 
@@ -37,7 +37,7 @@ def exit_at(milliseconds):
     return f"{milliseconds} 5 systemd:{ids.PROCESS_EXITED} Main process exited"
 
 
-@pytest.mark.parametrize(("stopped_at", "is_quoted"), [(500, True), (60_000, False)])
+@pytest.mark.parametrize(("stopped_at", "is_quoted"), [(2000, True), (60_000, False)])
 def test_an_exception_is_harmless_only_if_an_earlier_run_has_outlived_it(stopped_at, is_quoted):
     traceback = ('  File "/srv/portal.py", line 4, in <module>', "KeyError: 'url'")
     earlier = run(STARTED, *printed(*traceback), f"{stopped_at} 6 systemd:{ids.STOPPING} Stopping", invocation="0")
@@ -162,6 +162,7 @@ def test_a_signal_is_not_blamed_on_an_ordinary_error(signal, priority, age, is_q
     [
         ([STARTED, "9 3 syslog [17] no plugin", STOPPING], False),
         ([STARTED, "9 3 syslog [17] no plugin"], True),
+        ([STARTED, "9 3 syslog [17] no plugin", f"100 6 systemd:{ids.STOPPING} Stopping"], True),
         ([STARTED, "9 3 syslog [17] no plugin", STOPPING, FAILED], True),
         ([STARTED, "9000 3 syslog [17] no plugin", STOPPING], True),
         ([STARTED, f"5 6 systemd:{ids.RELOADING} Reloading", "9 3 syslog [17] no plugin", STOPPING], True),
