@@ -90,6 +90,10 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     head.run("clusterware-head-agent", "--check-config")
     head.reload_agent()
     head.run("systemd-analyze", "verify", "--man=no", UNIT, "clusterware-head-agent-etcd.service")
+    without_zstd = head.write(f"{VENV}/lib/python3.15/site-packages/no.pth", "import sys; sys.modules['_zstd'] = None")
+    assert "no module zstd" in (shown := head.run("cw-headctl", "doctor", check=False).stdout), shown
+    assert "install libzstd-dev, and compile" in shown
+    without_zstd.unlink()
 
     # RHEL's PATH for sudo lacks /usr/local.
     head.write("/etc/sudoers.d/path", "Defaults secure_path=/usr/sbin:/usr/bin\n", 0o440)

@@ -13,6 +13,7 @@ from agent.base.disks.mounts import find_missing_mount
 from agent.base.host import selinux
 from agent.base.host.dev_hint import suggest_dev
 from agent.base.host.installation import IS_PIP
+from agent.base.host.python_modules import find_missing_modules
 from agent.base.text.advice import Command, Message, Text
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.auto_file import SSH_KEY
@@ -57,6 +58,8 @@ def run_host_checks(
         if dev_hint:  # The advice for a missing configuration, `setup`, starts no agent here.
             config_error = None
     findings += host_findings.check_versions(running_version, __version__)
+    if IS_PIP:
+        findings += host_findings.check_python_modules(find_missing_modules())
     with suppress(OSError):  # The other findings matter more, also to a user who may not list the units.
         if IS_PIP and pip_files.read_written():
             findings += _check_pip_installation()

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from agent.base.disks.mounts import MissingMount
+from agent.base.host.python_modules import MissingModules
 from agent.base.text.advice import Command, Message, Part, Text, command, ctl, systemctl
 from agent.config.system_files import ADMIN_GROUP, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.host.start_steps import StartFailure, describe_failure, recommend_remedy
@@ -267,6 +268,13 @@ def check_pip_installation(prefix: str, setup: Command, *, is_current: bool, mis
         todo = "install the packages procps and iproute2, which some distributions call procps-ng and iproute"
         findings.append(warning("installation", THIS_HEAD, detail, todo, cause="program-missing"))
     return findings or [ok("installation", prefix, "the units run this installation")]
+
+
+def check_python_modules(missing: MissingModules | None) -> list[Finding]:
+    """Check the Python of an installation by pip. The build of a package refuses one that lacks a module."""
+    if missing is None:
+        return []
+    return [warning("installation", THIS_HEAD, missing.detail, missing.todo, cause="module-missing")]
 
 
 def missing_mount(mount: MissingMount) -> Finding:
