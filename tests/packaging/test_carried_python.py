@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from agent import __version__
 from tests.support.booted.installing import NAME, answering, dpkg
 from tests.support.booted.installing import platform as install_platform
 from tests.support.heads.head import SOCKET, UNIT
@@ -85,8 +86,10 @@ def test_nothing_is_read_below_the_prefix_of_the_builder(head):
             assert os.fsencode(f"{BUILDERS_PYTHON}/") not in binary.read_bytes(), binary
 
 
-def test_the_doctor_shows_the_versions(head):
-    assert re.search(rf"Python {platform.python_version()}, OpenSSL \d", head.run("cw-headctl", "doctor").stdout)
+def test_the_doctor_shows_the_release_and_the_versions(head):
+    shown = head.run("cw-headctl", "--all-heads", "doctor").stdout
+
+    assert re.search(rf"package {__version__}-1 carries Python {platform.python_version()}, .*OpenSSL.*OpenSSL", shown)
 
 
 def test_the_agent_has_the_allocator_of_its_unit_and_keeps_its_name(head):

@@ -127,6 +127,7 @@ def test_the_rpm_from_its_installation_to_its_removal(
     assert "client_port = 22391" in head.path(AUTO_CONFIG).read_text()
     assert answering(head) == __version__
     check_the_libraries_are_those_of_rhel(head)
+    assert f"package {__version__}-1.el9 carries Python" in head.run("cw-headctl", "doctor", check=False).stdout
 
     debian = boot()
     platform(debian, SETTINGS)
