@@ -12,7 +12,7 @@ from agent.copies import jobs
 from agent.copies.fetch import fetcher, partial_files
 from agent.copies.holders import inventory
 from agent.ctl.client import cleanup_wait
-from agent.ctl.commands.objects.upload import stream_check
+from agent.ctl.commands.objects.upload import stream_check, stream_formats
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
@@ -83,9 +83,10 @@ LIMITS = {
     "idle timeout of an upload": file_request.IDLE_TIMEOUT,
     "expansion of a compressed [pipe](images.md#pipes) that is checked": (
         stream_check.MAX_EXPANSION,
-        stream_check.EXPANSION_WINDOW,
+        stream_check.WINDOW,
     ),
-    "memory to decompress a pipe, as after `zstd --long=30`": stream_check.MAX_MEMORY,
+    "time for the check of a pipe": (stream_check.MAX_SECONDS, stream_check.WINDOW),
+    "memory to decompress a pipe, as after `zstd --long=30`": stream_formats.MAX_MEMORY,
     "timeout of a download": (file_response.BLOCK_TIMEOUT, checksums.BLOCK_BYTES),
     "concurrent uploads and downloads, counted separately for the Unix socket and TLS": transfers.MAX_TRANSFERS,
     "time for an upload or download to finish when the agent stops": transfers.STOP_GRACE,

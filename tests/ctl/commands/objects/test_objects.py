@@ -183,6 +183,7 @@ async def test_a_pipe_that_ends_within_its_compressed_stream_changes_nothing(own
     refusal = run(own_agent, change, 1, stdin=half)
     assert "it ends within its gzip stream" in refusal["error"]
     assert not refusal["changed"]
+    assert "it unpacks to nothing" in run(own_agent, change, 1, stdin=gzip.compress(b""))["error"]
     assert run(own_agent, f"{command} show cut") == before
     await wait_for(lambda: list_store(own_agent) <= names)
 

@@ -1,17 +1,20 @@
-"""A pipe that ends within compressed data is noticed, and no whole file is taken for one."""
+"""A pipe that ends within compressed data or an archive is noticed, and no whole file is taken for one."""
 
 import bz2
 import gzip
+import io
+import itertools
 import lzma
 import random
 import subprocess
 import sys
+import tarfile
 import tracemalloc
 import zlib
 
 import pytest
 
-from agent.ctl.commands.objects.upload.stream_check import EXPANSION_WINDOW, MAX_EXPANSION, StreamCheck
+from agent.ctl.commands.objects.upload.stream_check import MAX_EXPANSION, MAX_SECONDS, WINDOW, StreamCheck
 
 zstd = pytest.importorskip("compression.zstd")
 
@@ -71,7 +74,7 @@ def test_a_stream_that_expands_to_many_blocks_is_followed_to_its_end(name: str) 
 
 
 @each_format
-def test_what_is_not_compressed_is_not_judged(name: str) -> None:
+def test_other_data_are_not_judged(name: str) -> None:
     member = PACK[name](DATA)
     for content in (
         member + bytes(1001),
@@ -79,7 +82,6 @@ def test_what_is_not_compressed_is_not_judged(name: str) -> None:
         member + MAGIC["xz" if name == "gzip" else "gzip"][:2],
         member + b"signature" + member[:50],
         member + cpio_entry(b"a", DATA)[:50],
-        cpio_entry(b"a", member)[:-50],
         b"070701" + DATA,
         MAGIC[name] + NOISE,
         MAGIC[name] + b"is how this text begins\n",
@@ -125,7 +127,7 @@ def test_the_check_is_given_up_only_if_one_mebibyte_expands_too_far() -> None:
     frame = zstd.compress(bytes(64 * MIB))
     most = frame * (MAX_EXPANSION // (64 * MIB))
     cut = zstd.compress(DATA)[:10]
-    assert find_cut(most + bytes(EXPANSION_WINDOW) + frame + cut, 5000) == "zstd"
+    assert find_cut(most + bytes(WINDOW) + frame + cut, 5000) == "zstd"
     assert find_cut(most + frame + cut, 5000) is None
 
 
@@ -141,3 +143,109 @@ for start in {[MAGIC["zstd"], skippable(b"a") + MAGIC["zstd"], MAGIC["gzip"]]}:
     print(check.unfinished_format)
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["None", "None", "gzip"]
+
+
+def make_tar(tar_format=tarfile.GNU_FORMAT, **pax_headers):
+    """Return an archive, and the offsets at which its entries end."""
+    buffer, ends = io.BytesIO(), []
+    with tarfile.open(fileobj=buffer, mode="w", format=tar_format) as archive:
+        for name, content in (("a", DATA), ("BZh", b""), ("n" * 120, NOISE[:1024]), ("07070", DATA)):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.pax_headers = len(content), pax_headers
+            archive.addfile(entry, io.BytesIO(content))
+            ends.append(buffer.tell())
+    return buffer.getvalue(), ends
+
+
+def make_cpio(entry=cpio_entry):
+    entries = [entry(b"a", DATA), entry(b"empty", b""), entry(b"bc", DATA[:40]), entry(b"TRAILER!!!", b"")]
+    return b"".join(entries), list(itertools.accumulate(map(len, entries)))
+
+
+def old_cpio_entry(name, content):
+    return b"070707" + b"0" * 53 + b"%06o%011o" % (len(name) + 1, len(content)) + name + b"\0" + content
+
+
+def make_squashfs():
+    return (b"hsqs".ljust(28, b"\0") + b"\4".ljust(12, b"\0") + (600).to_bytes(8, "little")).ljust(600, b"x"), [600]
+
+
+ARCHIVES = {
+    "gnu": ("tar", 512, *make_tar()),
+    "pax": ("tar", 512, *make_tar(tarfile.PAX_FORMAT, comment="size=1")),
+    "newc": ("cpio", 110, *make_cpio()),
+    "odc": ("cpio", 76, *make_cpio(old_cpio_entry)),
+    "squashfs": ("squashfs", 48, *make_squashfs()),
+}
+
+
+@pytest.mark.parametrize("kind", ARCHIVES)
+def test_each_end_within_an_entry_is_noticed(kind):
+    name, first_header, content, ends = ARCHIVES[kind]
+    check = StreamCheck()
+    unnoticed = []
+    for length in range(1, ends[-1] + 1):
+        check.feed(content[length - 1 : length])
+        if check.unfinished_format != name and length >= first_header:
+            unnoticed.append(length)
+    in_padding = {end - count for end in ends for count in (1, 2, 3)} if kind == "newc" else set()
+    assert [length for length in unnoticed if length not in in_padding] == ends
+
+
+@each_format
+@pytest.mark.parametrize("kind", ARCHIVES)
+def test_an_archive_is_followed_through_the_members_of_a_compressor(name, kind):
+    expected, _, content, ends = ARCHIVES[kind]
+    first = PACK[name](content[:550])
+    assert find_cut(first + PACK[name](content[550:])) is None
+    assert find_cut(first + PACK[name](content[550 : ends[-1] - 20])) == expected
+
+
+@pytest.mark.parametrize("kind", ARCHIVES)
+def test_a_whole_archive_may_have_other_data_behind_it(kind):
+    content = ARCHIVES[kind][2]
+    for trailer in (b"", bytes(700), b"signature", NOISE[:5000], content):
+        assert find_cut(content + trailer) is find_cut(gzip.compress(content + trailer)) is None, trailer[:20]
+
+
+@pytest.mark.parametrize("record", ["size", "GNU.sparse.major"])
+def test_a_pax_record_that_moves_the_next_header_ends_the_check(record):
+    content, ends = make_tar(tarfile.PAX_FORMAT, **{record: "1"})
+    assert find_cut(content[: ends[-1] - 600]) is None
+
+
+@pytest.mark.parametrize(("kind", "size", "expected"), [(b"S", 900, None), (b"1", 900, None), (b"0", 2**34, "tar")])
+def test_only_an_entry_whose_size_is_certain_is_judged(kind, size, expected):
+    entry = tarfile.TarInfo("a")
+    entry.type, entry.size = kind, size
+    assert find_cut(entry.tobuf(tarfile.GNU_FORMAT) + DATA) == expected
+
+
+@each_format
+def test_streams_that_unpack_to_nothing_are_empty(name):
+    def is_empty(content):
+        check = StreamCheck()
+        check.feed(content)
+        return check.is_empty
+
+    nothing = PACK[name](b"")
+    assert all(map(is_empty, (nothing, nothing * 20 + bytes(9), skippable(b"size") + nothing)))
+    assert not any(map(is_empty, (PACK[name](b"\0") + nothing, make_cpio()[0] + nothing, nothing + b"text", b"text")))
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(0.01, "bzip2"), (MAX_SECONDS / 3, None)])
+def test_a_slow_check_is_given_up_before_the_agent_ends_the_upload(seconds, expected):
+    clock = itertools.count(step=seconds)
+    check = StreamCheck(clock.__next__)
+    check.feed(bz2.compress(bytes(2 * MIB))[:-1])
+    assert check.unfinished_format == expected
+    assert next(clock) < 2 * MAX_SECONDS
+
+
+def test_the_wait_for_a_slow_pipe_does_not_end_the_check():
+    now = 0
+    check = StreamCheck(lambda: now)
+    for byte in gzip.compress(DATA)[:-1]:
+        now += MAX_SECONDS
+        check.feed(bytes([byte]))
+    assert check.unfinished_format == "gzip"
