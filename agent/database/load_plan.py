@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.base.text.advice import Message, ctl
 from agent.base.text.forms import normalize_uid
+from agent.database.load_order import group_boot_sets, order_by_names
 from agent.database.object_changes import compare_objects
 from agent.database.sent_records import MAX_OBJECT_BYTES, OBJECT_TOO_LARGE, SentRecord, SentRecords
 from agent.database.wire import FORMAT, LoadPlan, SavedRecord
@@ -108,10 +109,12 @@ def plan_load(
     )
     # Renames come last, so that a load that fails halfway has broken no link.
     puts.sort(key=lambda put: put.expect != ABSENT and put.name != before[put.kind, put.uid].name)
-    line, rings = _order_by_names(puts, present)
+    line, rings = order_by_names(puts, present)
     versions = _build_versions(changes, before, after, marks, now, author)
     # A version is in the commit of its boot configuration, so that a load that fails halfway records only what it did.
-    groups = [[put] for put in releases.values()] + [[put, *versions.pop((put.kind, put.uid), ())] for put in line]
+    groups = [[put] for put in releases.values()]
+    for together in group_boot_sets(line, before):
+        groups.append([one for put in together for one in (put, *versions.pop((put.kind, put.uid), ()))])
     return plan, [*pack_into_commits(groups), *rings, *pack_into_commits(versions.values())], changes
 
 
@@ -254,29 +257,6 @@ def _warnings(changes: Sequence[Change], related: RelatedObjects, schemas: Schem
         if unknown := sorted(new.body.keys() - schemas[new.kind].fields.keys()):
             yield f"{new.kind} {new.name} has fields that this agent does not know: {', '.join(unknown)[:200]}"
         yield from (f"{new.kind} {new.name}: {warning}" for warning in warn_about_change(old, new, related))
-
-
-def _order_by_names(puts: Sequence[Put], present: Sequence[Record]) -> tuple[list[Put], list[list[Put]]]:
-    """Return the writes in an order in which each name is free when a record takes it, and the rings.
-
-    Records that exchange their names have no such order. Each such ring is one commit, in which one record has no name
-    until the others have theirs.
-    """
-    holders = {(record.kind, record.name): (record.kind, record.uid) for record in present}
-    due = {(put.kind, put.uid): put for put in puts}
-    line: list[Put] = []
-    rings: list[list[Put]] = []
-    for first in puts:
-        if due.pop((first.kind, first.uid), None) is None:
-            continue
-        chain = [first]
-        while (holder := holders.get((first.kind, chain[-1].name))) in due:
-            chain.append(due.pop(holder))
-        if len(chain) > 1 and holder == (first.kind, first.uid):
-            rings.append([replace(first, name=None), *chain[:0:-1], replace(first, expect=None)])
-        else:
-            line += reversed(chain)
-    return line, rings
 
 
 def _refusal(errors: Sequence[FieldError]) -> InvalidValue:
