@@ -23,7 +23,7 @@ from agent.boot.labels import WrongLabel, find_wrong_labels
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
 from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
 from agent.boot.unbootable import check_bootable
-from agent.boot.web_access import admit_command, may_web_server_enter
+from agent.boot.web_access import AdmittedWebUsers, admit_command, may_web_server_enter
 
 log = structlog.get_logger()
 
@@ -68,6 +68,8 @@ class Update(Struct, frozen=True):
     """Lets the web server enter them."""
     private: Set[str] = frozenset()
     """The files that hold back a set because not all users may read them, relative to the store."""
+    reopen_command: Command | None = None
+    """Lets the web server read the files of the sets from which an ACL shuts it out."""
     wrong_labels: Mapping[str, Sequence[WrongLabel]] = {}
     """Those of the active sets, by the name of the boot configuration. They hold back no set."""
     next_removal: float = math.inf
@@ -125,16 +127,17 @@ class BootDirectory:
         self._prepare()
         store, intact = os.path.realpath(self._store), {one for one in listing.sets if self._is_intact(one, listing)}
         states, written = [], []
+        web_users = AdmittedWebUsers(self._store)
         try:
             for plan in plans:
                 active = listing.find_active(plan.name)
-                targets = plan.problem or self._find_targets(plan, active, faults, store)
+                targets = plan.problem or self._find_targets(plan, active, faults, store, web_users)
                 if isinstance(targets, BootProblem):
                     if _has_corrupt_file(active.values(), faults, store):
                         self._withdraw(plan.name, listing)
                     set_id = listing.links.get(plan.name)
                     if set_id in intact:
-                        condition = self._judge_files(listing.sets[set_id].values(), faults, store)
+                        condition = self._judge_files(listing.sets[set_id].values(), faults, store, web_users)
                     else:
                         condition = SetCondition.ABSENT if set_id is None else SetCondition.FAULTY
                     served = listing.find_active(plan.name).items()
@@ -161,7 +164,8 @@ class BootDirectory:
         closed = self._find_closed(store, self._stamps)
         unlinked_since = [since for set_id, since in self._unlinked_since.items() if set_id in listing.sets]
         next_removal = math.inf if min_age is None else min(unlinked_since, default=math.inf) + min_age
-        problems = [state.problem for state in states if state.problem]
+        problems = [state.problem for state in states if state.problem and not state.problem.is_shut_out]
+        shut_out = [state.plan for state in states if state.problem and state.problem.is_shut_out]
         private = {os.path.relpath(problem.path, store) for problem in problems if problem.cause is BootCause.PRIVATE}
         return Update(
             states,
@@ -169,6 +173,9 @@ class BootDirectory:
             closed=closed,
             admit_command=admit_command(closed) if closed else None,
             private=private,
+            reopen_command=web_users.reopen_command(
+                {_resolve(store, name) for one in shut_out for name in one.files.values()}
+            ),
             wrong_labels=wrong_labels,
             next_removal=next_removal,
         )
@@ -215,7 +222,12 @@ class BootDirectory:
         return False
 
     def _find_targets(
-        self, plan: Plan, active: Mapping[str, str], faults: Mapping[str, BootProblem], store: str
+        self,
+        plan: Plan,
+        active: Mapping[str, str],
+        faults: Mapping[str, BootProblem],
+        store: str,
+        web_users: AdmittedWebUsers,
     ) -> dict[str, str] | BootProblem:
         """A link in the store is resolved, so that a change of that link changes no set.
 
@@ -232,15 +244,20 @@ class BootDirectory:
                 return replace(problem, part=part)
             if not status.st_mode & stat.S_IROTH:
                 return BootProblem(BootCause.PRIVATE, f"not all users may read its {part}", path)
+            if names := web_users.list_shut_out(path, status):
+                reason = f"an ACL keeps {names[0]} from reading its {part}"
+                return BootProblem(BootCause.PRIVATE, reason, path, is_shut_out=True)
             self._stamps[path] = status.st_size, status.st_mtime_ns
         return targets
 
-    def _judge_files(self, paths: Iterable[str], faults: Mapping[str, BootProblem], store: str) -> SetCondition:
+    def _judge_files(
+        self, paths: Iterable[str], faults: Mapping[str, BootProblem], store: str, web_users: AdmittedWebUsers
+    ) -> SetCondition:
         """Return the condition of a set with these files. A file that only awaits its verification is no fault."""
         condition = SetCondition.WHOLE
         for path in paths:
             status = _stat_file(path, store)
-            if status is None or not status.st_mode & stat.S_IROTH:
+            if status is None or not status.st_mode & stat.S_IROTH or web_users.list_shut_out(path, status):
                 return SetCondition.FAULTY
             fault = faults.get(path.removeprefix(f"{store}/"))
             if fault and fault.cause is not BootCause.AWAITED:

@@ -63,7 +63,9 @@ def check_outcome(outcome: RoundResult, root: Path, explanation: Explanation | N
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     if update.wrong_labels:
         findings.append(_report_labels(update.wrong_labels))
-    findings += [_report_sets(group, explanation or Explanation()) for group in _group_problems(outcome)]
+    findings += [
+        _report_sets(group, explanation or Explanation(), update.reopen_command) for group in _group_problems(outcome)
+    ]
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
         detail = Message(t"the cmdline of {join_some(names)} has {'${image-url}'}, but there is no image")
         todo = Message(t"see `{ctl('bootconfigs', 'show', *operands(names[0]))}`, and set an image or another cmdline")
@@ -72,10 +74,10 @@ def check_outcome(outcome: RoundResult, root: Path, explanation: Explanation | N
 
 
 def _group_problems(outcome: RoundResult) -> list[_Group]:
-    groups: dict[tuple[BootCause, bool, SetCondition], _Group] = {}
+    groups: dict[tuple[BootCause, bool, bool, SetCondition], _Group] = {}
     for state in sorted(outcome.update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
-            key = (state.problem.cause, state.problem.is_outside, state.condition)
+            key = (state.problem.cause, state.problem.is_outside, state.problem.is_shut_out, state.condition)
             groups.setdefault(key, []).append((state, state.problem))
     return list(groups.values())
 
@@ -138,7 +140,7 @@ def _describe_set(state: SetState, problem: BootProblem, other: OtherImage | Non
     return f"{state.plan.name} ({problem.reason}; they get {served}{instead})"
 
 
-def _report_sets(group: _Group, explanation: Explanation) -> Finding:
+def _report_sets(group: _Group, explanation: Explanation, reopen_command: Command | None) -> Finding:
     names = [state.plan.name for state, _ in group]
     condition = group[0][0].condition
     cause = group[0][1].cause
@@ -151,7 +153,8 @@ def _report_sets(group: _Group, explanation: Explanation) -> Finding:
         correction = "the cmdline" if cause is BootCause.CMDLINE else "that file"
         todo = Message(t"correct {correction}, or go back: `{fix}`")
     elif cause is BootCause.PRIVATE:
-        fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
+        chmod = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
+        fix = reopen_command if group[0][1].is_shut_out and reopen_command else chmod
         todo = Message(t"let the web server read it: `{fix}`")
     elif is_outside:
         todo = "a boot set has only files of the store. Upload that file, or mount its directory in the store"

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from agent.boot.layout import ID_LENGTH, LOST_AND_FOUND, PARTS, SETS, TAG_LENGTH, compute_tag
 from agent.images.history.values import compute_set_digest
+from agent.images.validation.cmdlines import OWN_INITRD, split_cmdline
 from agent.records.record import Record
 
 MAX_CMDLINE_BYTES = 2047
@@ -57,6 +58,8 @@ class BootProblem(Struct, frozen=True):
     """The file is an upload whose damage is certain, which no set may offer."""
     part: str | None = None
     """The part of the set that cannot boot."""
+    is_shut_out: bool = False
+    """All users may read the file, except one of the web server, who has an entry in its ACL."""
 
     @property
     def is_refusal(self) -> bool:
@@ -157,7 +160,7 @@ def is_as_written(set_id: str, script: str, targets: Mapping[str, str]) -> bool:
 
 def _kernel_words(cmdline: str, parts: Container[str]) -> list[str]:
     """With UEFI, the kernel finds its initramfs by `initrd=`. That comes first: words after `--` are for init."""
-    return [*(["initrd=initramfs"] if "initramfs" in parts else []), *filter(None, cmdline.split(" "))]
+    return [*([OWN_INITRD] if "initramfs" in parts else []), *split_cmdline(cmdline).kept]
 
 
 def _set_url(url: str) -> str:

@@ -32,7 +32,7 @@ def _open_nonblocking(path: str, flags: int) -> int:
 
 def _describe_defect(part: str, header: FileHeader, size: int) -> str | None:
     may_lack = MAX_ISO_PADDING if header.kind == "ISO 9660" else 0
-    if size + may_lack < header.size:
+    if size + may_lack < header.min_size:
         return f"is truncated to {size} of {header.size} bytes"
     if header.kind == HTML_KIND:
         return "is an HTML page"

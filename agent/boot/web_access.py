@@ -1,10 +1,13 @@
-"""Whether the web server may enter a directory, and the POSIX ACL (acl(5)) that admits it. All functions block."""
+"""Whether the web server may enter a directory and read a file, by their POSIX ACLs (acl(5)). All functions block."""
 
+import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
-from agent.base.disks.acls import EXECUTE, Subject, Tag, convert_mode, read_acl, write_acl
+from agent.base.disks.acls import EXECUTE, READ, Subject, Tag, convert_mode, read_acl, write_acl
 from agent.base.text.advice import Command, command
 from agent.config.lookups import read_local_users
 
@@ -46,6 +49,41 @@ def admit_command(directories: Sequence[Path]) -> Command:
     mask_suffices = all(directory.stat().st_mode & stat.S_IXGRP for directory in directories)
     options = ["-n", "-m"] if mask_suffices else ["-m"]
     return command("setfacl", *options, entries, *directories, root=True)
+
+
+class AdmittedWebUsers:
+    """The web server's users whom the ACL of the store admits by name. A site may shut the others out on purpose."""
+
+    def __init__(self, store: Path) -> None:
+        self._store = store
+        acl = read_acl(store)
+        users = _find_web_users() if acl else {}
+        self._users = {name: uid for name, uid in users.items() if acl.get(Subject(Tag.USER, uid), 0) & EXECUTE}
+
+    def list_shut_out(self, path: str, status: os.stat_result) -> list[str]:
+        """Return those whose own entry keeps them from a file, whatever other users may do."""
+        mask = (status.st_mode & stat.S_IRWXG) >> 3
+        acl = read_acl(Path(path)) if self._users and mask else {}  # Linux ignores an ACL whose mask is empty.
+        entries = {name: acl.get(Subject(Tag.USER, uid)) for name, uid in self._users.items() if uid != status.st_uid}
+        return [name for name, entry in entries.items() if entry is not None and not entry & mask & READ]
+
+    def reopen_command(self, paths: Collection[str]) -> Command | None:
+        """Return the command that takes such entries from these files, and from the default ACL of the store."""
+        shut_out = {}
+        for path in sorted(paths):
+            with suppress(OSError):
+                if names := self.list_shut_out(path, os.lstat(path)):
+                    shut_out[Path(path)] = names
+        if not shut_out:
+            return None
+        fix = command("setfacl", "-n", "-x", _format_users(chain(*shut_out.values())), *shut_out, root=True)
+        default = read_acl(self._store, default=True)
+        names = [name for name, uid in self._users.items() if not default.get(Subject(Tag.USER, uid), READ) & READ]
+        return fix.then(command("setfacl", "-n", "-d", "-x", _format_users(names), self._store)) if names else fix
+
+
+def _format_users(names: Iterable[str]) -> str:
+    return ",".join(f"u:{name}" for name in sorted(set(names)))
 
 
 def _find_web_users() -> dict[str, int]:

@@ -71,14 +71,23 @@ def detect_kind(read: ReadAt) -> str:
 
 
 def declared_size(read: ReadAt) -> int | None:
-    """Return the bytes that a squashfs 4 or an ISO 9660 has by its own header. None for any other file."""
+    """Return the bytes that a squashfs 4, an ISO 9660 or a bzImage has by its own header. None for any other file."""
     for number in range(_ISO_DESCRIPTORS):
         descriptor = read(_ISO_DESCRIPTOR_OFFSET + number * 2048, 132)
         if descriptor.startswith(b"\x01CD001") and len(descriptor) == 132:  # The primary one (ECMA-119, 8.4).
             return int.from_bytes(descriptor[80:84], "little") * int.from_bytes(descriptor[128:130], "little")
     block = read(0, 48)
-    is_squashfs = block.startswith(b"hsqs") and block[28:30] == b"\x04\0"
-    return int.from_bytes(block[40:], "little") if is_squashfs else None
+    if block.startswith(b"hsqs") and block[28:30] == b"\x04\0":
+        return int.from_bytes(block[40:], "little")
+    return _read_bzimage_size(read)
+
+
+def _read_bzimage_size(read: ReadAt) -> int | None:
+    """Linux's arch/x86/boot.rst. Before protocol 2.04, `syssize` has two bytes, and cannot be trusted."""
+    setup_sects, syssize, magic, protocol = struct.unpack("<B2xI10x4sH", read(0x1F1, 23).ljust(23, b"\0"))
+    if magic != b"HdrS" or protocol < 0x204 or not syssize:
+        return None
+    return int(((setup_sects or 4) + 1) * 512 + syssize * 16)
 
 
 def backing_file(read: ReadAt) -> str | None:

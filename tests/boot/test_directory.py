@@ -15,6 +15,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from agent.base.disks.acls import read_acl
 from agent.base.errors import Unavailable
 from agent.base.jobs.loops import Loops
 from agent.boot.findings import PATIENCE, boot_checks, check_outcome
@@ -354,6 +355,32 @@ async def test_the_printed_acl_gives_no_masked_group_its_access_back(site):
     assert site.store.stat().st_mode & 0o777 == 0o750
 
 
+@pytest.mark.programs("setfacl")
+@pytest.mark.parametrize(
+    ("of_store", "of_files", "is_private"),
+    [("x", "x", True), ("x", "r,m::x", True), ("x", "rX", False), ("x", "x,m::-", False), ("-", "-", False)],
+)
+async def test_an_acl_that_hides_a_file_from_an_admitted_web_server_holds_back_its_set(
+    site, of_store, of_files, is_private
+):
+    web = find_web_user()
+    site.store.chmod(0o755)
+    (site.store / "secret").touch()
+    await site.put(2, "other")
+    subprocess.run(["setfacl", "-m", f"u:{web}:{of_store},d:u:{web}:{of_store}", site.store], check=True)
+    hidden = [site.store / name for name in ("kernel.2", "initramfs.2", "secret")]
+    subprocess.run(["setfacl", "-m", f"u:{web}:{of_files}", *hidden], check=True)
+    await site.put(2)
+    if is_private:
+        assert await site.problems() == [("warning", "boot-file-private"), ("failed", "boot-file-private")]
+        assert site.served() == ["kernel.1", "initramfs.1"]
+        subprocess.run(str((await site.findings())[0].command), shell=True, check=True)
+        assert read_acl(site.store / "secret").keys() > read_acl(site.store / "kernel.2").keys()
+        await site.put(3)  # Its files get the default ACL.
+
+    assert await site.problems() == []
+
+
 def find_web_user():
     names = sorted(read_local_users().keys() & {"www-data", "nginx", "apache"})
     return names[0] if names else pytest.skip("this machine has no user of a web server")
@@ -483,6 +510,11 @@ def make_squashfs(lacking):
     return (b"hsqs".ljust(28, b"\0") + b"\4".ljust(12, b"\0") + (100 + lacking).to_bytes(8, "little")).ljust(100, b"\0")
 
 
+def make_bzimage(lacking, protocol=0x20F):
+    header = (bytes(0x1F1) + b"\2\0\0\x64\0\0\0").ljust(0x202, b"\0") + b"HdrS" + protocol.to_bytes(2, "little")
+    return header.ljust(3 * 512 + 100 * 16 - lacking, b"\0")
+
+
 def make_iso(lacking):
     blocks = (17 + lacking // 2048).to_bytes(4, "little")
     descriptor = (b"\1CD001".ljust(80, b"\0") + blocks).ljust(128, b"\0") + (2048).to_bytes(2, "little")
@@ -511,10 +543,11 @@ async def roll_out(site, part, content, **fields):
         ("image", PAGE),
         ("kernel", PAGE),
         ("initramfs", PAGE),
+        ("kernel", make_bzimage(lacking=16)),
     ],
     ids=[
         *("squashfs", "iso", "squashfs as initramfs", "kernel as initramfs", "cpio as kernel"),
-        *("page as image", "page as kernel", "page as initramfs"),
+        *("page as image", "page as kernel", "page as initramfs", "bzImage"),
     ],
 )
 async def test_a_new_file_that_cannot_boot_keeps_the_former_set_and_stays_private(site, part, content):
@@ -535,10 +568,13 @@ async def test_a_new_file_that_cannot_boot_keeps_the_former_set_and_stays_privat
         ("image", b'<?xml version="1.0"?><image/>'),
         ("image", b'{"message": "a descriptor"}'),
         ("image", b"<html>".ljust(257, b"\0") + b"ustar"),
+        ("kernel", make_bzimage(lacking=15)),
+        ("kernel", make_bzimage(lacking=-1500)),
+        ("kernel", make_bzimage(lacking=1000, protocol=0x203)),
     ],
     ids=[
         *("squashfs", "iso without padding", "kernel as image", "cpio as image", "gzip as kernel"),
-        *("xml", "json", "tar that begins like a page"),
+        *("xml", "json", "tar that begins like a page", "unfilled bzImage", "signed bzImage", "old bzImage"),
     ],
 )
 async def test_a_doubt_holds_back_no_set(site, part, content):

@@ -1,4 +1,4 @@
-"""Reads and writes POSIX access ACLs (acl(5)), by path or descriptor. All functions block."""
+"""Reads and writes POSIX ACLs (acl(5)), by path or descriptor. All functions block."""
 
 import os
 import stat
@@ -13,6 +13,7 @@ EXECUTE = 1
 
 # The format is that of linux/posix_acl_xattr.h.
 _ATTRIBUTE = "system.posix_acl_access"
+_DEFAULT_ATTRIBUTE = "system.posix_acl_default"
 _HEADER = struct.pack("<I", 2)
 _ENTRY = struct.Struct("<HHI")
 """A tag, the permissions, and the number of a user or a group."""
@@ -37,10 +38,10 @@ class Subject(NamedTuple):
     number: int = _NO_ID
 
 
-def read_acl(file: Path | int) -> dict[Subject, int]:
+def read_acl(file: Path | int, *, default: bool = False) -> dict[Subject, int]:
     """Return the permissions by subject. Empty if the file or its file system has no ACL."""
     try:
-        content = os.getxattr(file, _ATTRIBUTE)
+        content = os.getxattr(file, _DEFAULT_ATTRIBUTE if default else _ATTRIBUTE)
     except OSError:
         return {}
     entries = _ENTRY.iter_unpack(content[len(_HEADER) :])
@@ -59,6 +60,6 @@ def convert_mode(mode: int) -> dict[Subject, int]:
 
 
 def write_acl(file: Path | int, acl: Mapping[Subject, int]) -> None:
-    """Replace the ACL. Raises OSError."""
+    """Replace the access ACL. Raises OSError."""
     entries = (_ENTRY.pack(subject.tag, permissions, subject.number) for subject, permissions in sorted(acl.items()))
     os.setxattr(file, _ATTRIBUTE, _HEADER + b"".join(entries))

@@ -72,9 +72,14 @@ class FileHeader(NamedTuple):
         """Return the header of a file that begins with these bytes."""
         return cls(detect_kind_of(start), declared_size(lambda offset, length: start[offset : offset + length]) or 0)
 
+    @property
+    def min_size(self) -> int:
+        """The bytes of a whole file. A kernel's size is rounded up to 16, which memtest86+ and iPXE do not fill."""
+        return self.size - 15 if self.kind == "kernel" else self.size
+
     def describe_truncation(self, filename: str, size: int) -> str | None:
         """Return a sentence if a file with this header and so many bytes is truncated."""
-        if size >= self.size:
+        if size >= self.min_size:
             return None
         return f"{filename} is truncated: it has {size} bytes, and its header says {self.size}"
 
