@@ -233,7 +233,7 @@ class BootVersion(Struct, frozen=True, kw_only=True):
     refused: str | None
     """Why a head has refused it."""
     obstacle: str | None
-    """`image-gone` or `image-changed`: the code with which a rollback to it fails."""
+    """`image-gone`, `image-changed` or `file-gone`: the code with which a rollback to it fails."""
 
 
 class StatMeta(TypedDict):

@@ -176,8 +176,8 @@ class RecordStore(Protocol):
         """Replace the records of these kinds with those of a backup. Returns the path of the old database's copy.
 
         Records of other kinds stay. Without `has_intact_cluster`, all records are replaced, and only then is `renewing`
-        called. The records that it and `releasing` return are written at the same moment. Copies that earlier restores
-        left are removed.
+        called. The records that it and `releasing` return are written at the same moment, but those of `releasing`
+        replace none. Copies that earlier restores left are removed.
         Raises InvalidValue, and changes nothing, if `source` is not a valid backup.
         """
         ...

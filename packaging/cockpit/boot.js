@@ -3,7 +3,11 @@ import { $, badge, element, list, paragraph, render, table, warning } from "./el
 import { count, message, nameOf, time } from "./text.js";
 
 const SHOWN = 100;
-const OBSTACLES = { "image-gone": "Its image was deleted.", "image-changed": "Its image has other content by now." };
+const OBSTACLES = {
+    "image-gone": "Its image was deleted.",
+    "image-changed": "Its image has other content by now.",
+    "file-gone": "One of its files is on no head any more.",
+};
 
 export function drawBootconfigs(view) {
     const answer = view.state.get("bootconfigs");

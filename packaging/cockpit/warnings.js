@@ -28,8 +28,9 @@ export function warnOfRemoval({ above_watermark: isFull, dangling = [], rollback
     ];
 }
 
-export const warnOfRollbacks = (needs = [], consequence = "") => needs.map(({ name, field, filename }) =>
-    warning(`A rollback of boot configuration ${name} needs the ${field} ${filename}. ${consequence}`));
+export const warnOfRollbacks = (needs = [], consequence = "") => needs.map(({ name, field, filename, version }) =>
+    warning(`A rollback of boot configuration ${name}${version ? ` to version ${version}` : ""} `,
+        `needs the ${field} ${filename}. ${consequence}`));
 
 // The agent's reason for each file that stays where it is.
 export const describeKept = (view, files, label, total) => list(files, ({ filename, reason, steps, failed }) =>

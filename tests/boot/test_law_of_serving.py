@@ -1,6 +1,7 @@
-"""One law, on generated sequences of changes, refusals, rollbacks, prunes and cleanups on two heads.
+"""Three laws, on generated sequences of changes, refusals, rollbacks, prunes and cleanups on two heads.
 
 No image that a head serves is listed as unused, and a plain rollback never goes to a version that a head has refused.
+A version without an obstacle can be reached.
 The oracle reads the links in the boot directories, and knows which files and command lines cannot boot.
 """
 
@@ -22,7 +23,7 @@ BAD_CMDLINE = "a && b"
 BUILDS = st.sampled_from(["whole", "torn", "whole on one head", "torn on one head"])
 NUMBERS = st.integers(0, 11)
 STEPS = st.one_of(
-    st.tuples(st.sampled_from(["roll_out", "roll_out_as_0_17_0", "replace_content"]), BUILDS),
+    st.tuples(st.sampled_from(["roll_out", "roll_out_as_0_17_0", "replace_content", "set_kernel"]), BUILDS),
     st.tuples(st.just("set_cmdline"), st.sampled_from(["", "quiet", BAD_CMDLINE])),
     st.tuples(st.sampled_from(["set_image", "roll_back_to", "remove_image"]), NUMBERS),
     st.tuples(st.sampled_from(["prune", "clean_up", "restart"]), NUMBERS),
@@ -37,6 +38,8 @@ class Operator:
         self.sites = sites
         self.records = sites[0].records
         self.builds = 0
+        self.checks = 0
+        self.obstacles = set()
         self.refused: set[tuple[str | None, str]] = set()
         self.served: dict[str, str] = {}
         """The file of each image that the heads served after the last step, by its uid."""
@@ -50,6 +53,9 @@ class Operator:
     async def replace_content(self, build):
         image = (await self.records.get_by_name(Kind.BOOTCONFIG, "compute")).body["image"]
         await self.send(0, "PATCH", f"/image/{image}", {"content": {"filename": self.write(build)}})
+
+    async def set_kernel(self, build):
+        await self.send(0, "PATCH", COMPUTE, {"kernel": {"filename": self.write(build.replace("torn", "whole"))}})
 
     async def set_cmdline(self, cmdline):
         await self.send(1, "PATCH", COMPUTE, {"cmdline": cmdline})
@@ -93,6 +99,12 @@ class Operator:
         self.served = {uid: filename for uid, filename in images.items() if filename in files}
         for site in self.sites:
             assert not self.served.keys() & {image["uid"] for image in await site.data("GET", "/images/unused")}
+        self.checks += 1
+        site = self.sites[self.checks % 2]
+        for number, obstacle in await site.list_history("number", "obstacle"):
+            _, envelope = await site.ask("POST", f"{COMPUTE}/rollback?to={number}&dry_run=1")
+            assert envelope.get("code") == obstacle, envelope
+            self.obstacles.add(obstacle)
 
     async def send(self, number, method, path, body=None):
         status, envelope = await self.sites[number % 2].ask(method, path, body)
@@ -126,10 +138,17 @@ async def play(directory, steps):
         for name, argument in steps:
             await getattr(operator, name)(argument)
             await operator.check()
+    return operator
 
 
 async def test_the_law_holds_for_a_refusal_a_prune_and_a_rollback(tmp_path):
     await play(tmp_path, [("roll_out", "torn"), ("prune", 0), ("set_cmdline", "quiet"), ("roll_back", 1)])
+
+
+@pytest.mark.release
+async def test_the_law_holds_for_a_kernel_that_a_cleanup_has_taken(tmp_path):
+    steps = [("set_kernel", "whole"), ("set_kernel", "whole"), ("clean_up", 0), ("clean_up", 1), ("clean_up", 0)]
+    assert "file-gone" in (await play(tmp_path, steps)).obstacles
 
 
 @pytest.mark.release

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.files.references.roots.released_names import USE, ReleasedNames
-from agent.images.history.values import compute_set_digest
+from agent.images.history.values import BOOT_FILE_FIELDS, compute_set_digest, list_changed
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body
 from agent.records.record_store import Put
@@ -58,7 +58,7 @@ class Refusal(Struct, frozen=True):
 
 
 class History(Struct, frozen=True, omit_defaults=True):
-    """The versions of a boot configuration, the oldest first."""
+    """The versions of a boot configuration, the oldest first. Their numbers may have gaps."""
 
     versions: Sequence[Version] = ()
     refusals: Sequence[Refusal] = ()
@@ -71,13 +71,43 @@ def history_uid(bootconfig: str) -> str:
     return hashlib.sha256(f"history/{bootconfig}".encode()).hexdigest()[:32]
 
 
+def list_ways_back(present: Body, versions: Sequence[Version], refusals: Sequence[Refusal]) -> list[Version]:
+    """Return the newest unrefused version with another kernel than `present`, and likewise initramfs and image."""
+    refused = {refusal.set_digest for refusal in refusals}
+    wanted = {*BOOT_FILE_FIELDS, "image"}
+    found = []
+    for version in reversed(versions):
+        others = {field for field in list_changed(present, version.fields) if field in wanted and version.fields[field]}
+        if others and not (refused and version.set_digest in refused):
+            wanted -= others
+            found.append(version)
+    return found
+
+
 def build_history(versions: Sequence[Version], refusals: Sequence[Refusal], point_time: str | None) -> History:
-    """Return a history with the newest versions that fit its limits, and with their refusals."""
-    kept = list(versions[-MAX_VERSIONS:])
-    while len(msgspec.json.encode(kept[:-2])) > MAX_OLDER_BYTES:
-        del kept[0]
+    """Return a history with the versions that fit its limits, and with their refusals."""
+    kept = [*_select_older(versions, refusals), *versions[-2:]]
     digests = {version.set_digest for version in kept} if refusals else set()
     return History(kept, [refusal for refusal in refusals if refusal.set_digest in digests], point_time)
+
+
+def _select_older(versions: Sequence[Version], refusals: Sequence[Refusal]) -> Sequence[Version]:
+    """Return those before the last two that stay: the ways back, and then the newest of the others."""
+
+    def fits(older: Sequence[Version]) -> bool:
+        return len(older) <= MAX_VERSIONS - 2 and len(msgspec.json.encode(older)) <= MAX_OLDER_BYTES
+
+    older = versions[:-2]
+    if fits(older):
+        return older
+    ways_back = list_ways_back(versions[-1].fields, versions, refusals)
+    kept: list[Version] = []
+    for version in sorted(older, key=lambda version: (version not in ways_back, -version.number)):
+        if fits([*kept, version]):
+            kept.append(version)
+        elif version not in ways_back:
+            break
+    return [version for version in older if version in kept]
 
 
 def build_history_put(bootconfig: str, history: History, now: datetime, expect: int | None = None) -> Put:

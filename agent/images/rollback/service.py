@@ -85,7 +85,7 @@ class RollbackService:
     async def list_versions(self, request: RequestContext) -> list[BootVersion]:
         """Return the history of the boot configuration that the request names, as far as the caller may see it."""
         bootconfig = await self._bootconfigs.get(request.path_param("uid"))
-        versions = await list_versions(self._store, bootconfig.uid)
+        versions = await list_versions(self._store, bootconfig.uid, self._former)
         claims = request.caller.claims
         return hide_secrets(versions) if claims and "BootConfigsWrite" not in claims.permissions else versions
 

@@ -116,8 +116,9 @@ class Timeline(Struct, frozen=True):
         """
         uid = self.bootconfig.uid
         new = _make_version(self.present.number + 1, after, image, now, by)
-        # The point outlasts a row of refused versions that is longer than the history.
-        candidates: list[Target] = [self.present, *self.earlier, *filter(None, [self.find_point()])]
+        # The point outlasts a row of refused versions that is longer than the history, and so may be in a gap.
+        row = [one for back, one in enumerate(self.earlier, 1) if one.number == self.present.number - back]
+        candidates: list[Target] = [self.present, *row, *filter(None, [self.find_point()]), *self.earlier]
         target = self._find_unrefused(candidates) or new
         point = build_point(uid, RollbackPoint(target.fields, target.content, compute_digest(after), is_rollback), now)
         history = build_history([*self.history.versions, new], self.history.refusals, point.body["at"])

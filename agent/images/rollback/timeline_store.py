@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
-from agent.images.history.stored_form import history_uid
+from agent.images.history.stored_form import build_history_put, history_uid, parse_history
 from agent.images.history.values import list_changed
 from agent.images.rollback.points import point_uid
 from agent.images.rollback.timeline import Timeline, build_first_version, find_obstacle
@@ -16,7 +16,7 @@ from agent.log.setup import CALLER
 from agent.records.record import Kind, Record
 from agent.records.record_collection import find_record, retry_on_stale_revision
 from agent.records.record_schema import Body
-from agent.records.record_store import Change, Delete, RecordStore, split_into_commits
+from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore, split_into_commits
 
 
 async def find_image(store: RecordStore, fields: Body) -> Record | None:
@@ -71,6 +71,15 @@ async def record_replaced(store: RecordStore, backup: Sequence[Record]) -> None:
     for bootconfig in await store.list_records(Kind.BOOTCONFIG):
         if bootconfig.uid in wanted and list_changed(bootconfig.body, wanted[bootconfig.uid]):
             await update_timeline(store, bootconfig.uid)
+
+
+def build_restored_histories(backup: Sequence[Record], now: datetime) -> list[Put]:
+    """Return the histories of the boot configurations in a backup. Each yields to one that exists."""
+    marks = {record.uid: record for record in backup if record.kind is Kind.RELEASE}
+    histories = {
+        one.uid: parse_history(marks.get(history_uid(one.uid))) for one in backup if one.kind is Kind.BOOTCONFIG
+    }
+    return [build_history_put(uid, history, now, ABSENT) for uid, history in histories.items() if history.versions]
 
 
 async def list_version_writes(

@@ -19,6 +19,7 @@ from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links,
 from agent.files.upload_names import contradicts_name
 from agent.files.wire import FileReferrer, MissingFile, RollbackNeed
 from agent.images.references.links import parent_of
+from agent.images.validation.cmdlines import split_cmdline
 from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Kind, Record
 
@@ -70,6 +71,8 @@ def warn_about_change(before: Record | None, after: Record | None, related: Rela
         changed = {field: value for field, value in after.body.items() if value != old.get(field)}
         warnings += _warn_about_links(after, changed, related)
         warnings += _warn_about_values(changed)
+        if related.boot_url and (words := split_cmdline(str(changed.get("cmdline") or "")).left_out):
+            warnings.append(f"its boot script leaves out {words[0][:100]}, because nodes get no file with that name.")
     if before is None:
         return warnings
     if before.kind is Kind.BOOTCONFIG:
@@ -103,7 +106,7 @@ def warn_about_file(file: MissingFile) -> str:
 
 def warn_about_rollback(image: Record, need: RollbackNeed) -> str:
     """Return the warning about a deleted image that a rollback needs."""
-    return f"a rollback of boot configuration {need.name} needs the image {label(image)}, and fails now."
+    return f"a {need.describe_rollback()} needs the image {label(image)}, and fails now."
 
 
 def _warn_about_links(after: Record, changed: dict[str, Any], related: RelatedObjects) -> Iterator[str]:

@@ -152,8 +152,10 @@ def merge(
         rows.extend(_build_row(put, revision) for put in renewed.values())
     if releasing is not None:
         names_after = {name for row in restored for name in row.references}
+        taken = {(row.record.kind, row.record.uid) for row in rows}
         for put in releasing(names_before if present.is_complete else None, names_after):
-            rows.append(_build_row(put, revision))
+            if (put.kind, put.uid) not in taken:
+                rows.append(_build_row(put, revision))
     return rows
 
 

@@ -199,11 +199,11 @@ async def test_a_prune_names_the_rollback_that_needs_its_image(site):
     assert ("boot", "image", "old.img") in await find_needs(site, "DELETE", "/head/files/unused?dry_run=1")
 
 
-async def test_a_rollback_that_is_not_recorded_needs_nothing(site, records):
+async def test_a_change_that_is_not_recorded_leaves_the_way_back_to_the_former_kernel(site, records):
     boot = await site.objects[Kind.BOOTCONFIG].get("boot")
     await records.commit(Put(Kind.BOOTCONFIG, boot.uid, {**boot.body, "cmdline": "theirs"}, "boot"))
     await trash_kernel(site)
-    assert await find_needs(site, "GET", "/head/files/trash") == []
+    assert await find_needs(site, "GET", "/head/files/trash") == [("boot", "kernel", "vmlinuz")]
 
 
 async def test_the_trash_is_listed_without_the_database(site, records):
@@ -211,7 +211,7 @@ async def test_the_trash_is_listed_without_the_database(site, records):
         raise Unavailable("it is damaged")
 
     await trash_kernel(site)
-    records.race("after get", Kind.RELEASE, fail)
+    records.race("after list", Kind.RELEASE, fail)
     assert await find_needs(site, "GET", "/head/files/trash") == []
 
 

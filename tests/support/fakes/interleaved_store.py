@@ -11,7 +11,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Put
 from tests.support.fakes.memory_store import MemoryStore
 
-Step = Literal["after get", "before commit", "after commit"]
+Step = Literal["after get", "after list", "before commit", "after commit"]
 Action = Callable[[], Awaitable[object]]
 
 
@@ -41,6 +41,12 @@ class InterleavedStore(MemoryStore):
         record = await super().get(kind, uid)
         await self._run("after get", kind)
         return record
+
+    @override
+    async def list_records(self, kind: Kind) -> list[Record]:
+        records = await super().list_records(kind)
+        await self._run("after list", kind)
+        return records
 
     @override
     async def commit(self, *changes: Change) -> int:

@@ -162,7 +162,8 @@ class MemoryStore:
         for put in renewing([row.record for row in rows]) if renewing and self.problem else ():
             _apply(self._rows, put, self.revision)
         for put in releasing(None if self.problem else before, after) if releasing else ():
-            _apply(self._rows, put, self.revision)
+            if (put.kind, put.uid) not in self._rows:
+                _apply(self._rows, put, self.revision)
         self.problem = None
         self._notify(frozenset(Kind))
         return aside

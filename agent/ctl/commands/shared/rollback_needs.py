@@ -8,10 +8,10 @@ from agent.files.wire import RollbackNeed
 def format_rollback_needs(
     needs: Sequence[RollbackNeed], consequence: str, image_names: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """Yield a line for each boot configuration whose rollback needs some of the files or images."""
-    by_name: dict[str, list[str]] = {}
+    """Yield a line for each rollback that needs some of the files or images."""
+    by_rollback: dict[str, list[str]] = {}
     for need in needs:
         name = need.filename or (image_names or {}).get(need.image or "", need.image)
-        by_name.setdefault(need.name, []).append(f"{need.field} {name}")
-    for bootconfig, needed in by_name.items():
-        yield f"A rollback of boot configuration {bootconfig} needs the {' and the '.join(needed)}. {consequence}"
+        by_rollback.setdefault(need.describe_rollback(), []).append(f"{need.field} {name}")
+    for rollback, needed in by_rollback.items():
+        yield f"A {rollback} needs the {' and the '.join(needed)}. {consequence}"

@@ -11,7 +11,11 @@ from agent.ctl.display.blocks import Block, Verbatim
 from agent.ctl.display.result import Result
 from agent.images.wire import LIST_VERSIONS, BootVersion
 
-_OBSTACLES = {"image-gone": "its image was deleted", "image-changed": "its image has other content by now"}
+_OBSTACLES = {
+    "image-gone": "its image was deleted",
+    "image-changed": "its image has other content by now",
+    "file-gone": "one of its files is on no head any more",
+}
 
 
 def list_versions(arguments: Arguments) -> Result[list[BootVersion]]:
