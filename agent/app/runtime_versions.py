@@ -20,7 +20,7 @@ def describe_runtime(sbom_path: Path = SBOM) -> str:
         sbom = json.loads(sbom_path.read_bytes())
         package = sbom["metadata"]["component"]["version"]
         is_carried = any(part.get("bom-ref") == "python/openssl" for part in sbom["components"])
-    except OSError, ValueError, LookupError:
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         return f"{python}, {for_tls} for TLS, and {for_keys} for keys"
     if is_carried:
         return f"package {package} carries {python}, {for_tls} for TLS, and {for_keys} for keys"

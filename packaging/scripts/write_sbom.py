@@ -26,9 +26,9 @@ class Library(NamedTuple):
 
     name: str
     licence: str
-    files: str
+    files: str = ""
     """A pattern for the names of its files, without `.so`."""
-    module: str
+    module: str = ""
     version_attribute: str = ""
     """Empty if the module does not tell the version."""
     product: str = ""
@@ -48,9 +48,11 @@ LIBRARIES = (
     Library("libffi", "MIT", "libffi", "_ctypes"),
     Library("libuuid", "BSD-3-Clause", "libuuid", "_uuid"),
     # copy-python leaves their modules out, unless those are a part of the interpreter.
-    Library("ncurses", "X11", "libncursesw?", "_curses", "version"),
+    Library("ncurses", "X11", "libncursesw?", "_curses"),
     Library("libedit", "BSD-3-Clause", "libedit|libreadline", "readline"),
 )
+VENDORED = {"python": {"hacl-star": "MIT", "mimalloc": "MIT"}, "aiohttp": {"llhttp": "MIT"}, "cffi": {"libffi": "MIT"}}
+"""The libraries that Python and some wheels always have linked in, with their licences. None tells its version."""
 
 
 def describe(name: str, version: str, *, purl_type: str = "generic", product: str = "") -> Component:
@@ -70,6 +72,12 @@ def describe_library(library: Library, version: str, owner: str) -> Component:
         "description": f"in {owner}",
         "licenses": [{"expression": library.licence}],
     }
+
+
+def list_vendored(owner: str) -> Iterator[Component]:
+    """Yield the `VENDORED` libraries of Python or of a wheel."""
+    for name, licence in VENDORED.get(owner, {}).items():
+        yield describe_library(Library(name, licence), "", owner)
 
 
 def read_needed(binary: Path) -> list[str]:
@@ -95,6 +103,7 @@ def list_runtime() -> Iterator[Component]:
     """Yield Python, and each library that is copied with it or linked into it."""
     python = describe("python", platform.python_version(), product="python:python")
     yield python | {"type": "application", "licenses": [{"expression": "PSF-2.0"}]}
+    yield from list_vendored("python")
     copied = {path.name.partition(PRIVATE)[0]: path for path in Path(sys.prefix, sys.platlibdir).glob(f"*{PRIVATE}*")}
     interpreter = copied.pop("libpython{}.{}".format(*sys.version_info), Path(sys.executable))
     for library in LIBRARIES:
@@ -116,10 +125,11 @@ def read_licence(wheel: Distribution) -> Component:
 
 
 def list_wheels(directory: str) -> Iterator[Component]:
-    """Yield each wheel, and an OpenSSL that its own SBOM names."""
+    """Yield each wheel with its libraries. The version of an OpenSSL is in the wheel's own SBOM."""
     wheels = {re.sub(r"[-_.]+", "-", wheel.name).lower(): wheel for wheel in distributions(path=[directory])}
     for name, wheel in sorted(wheels.items()):
         yield describe(name, wheel.version, purl_type="pypi") | {"licenses": [read_licence(wheel)]}
+        yield from list_vendored(name)
         for part in json.loads(wheel.read_text("sboms/sbom.json") or "{}").get("components", []):
             if part["name"] == OPENSSL.name:
                 yield describe_library(OPENSSL, part["version"], name)

@@ -20,6 +20,7 @@ def sbom(*references):
     [
         (None, BOTH),
         ('{"cut', BOTH),
+        ("[]", BOTH),
         (sbom("cryptography/openssl", "python/openssl"), f"package 1-2 carries {BOTH}"),
         (
             sbom("cryptography/openssl"),

@@ -92,12 +92,9 @@ async def test_a_plain_rollback_prefers_its_point_to_a_version_beyond_a_gap(site
 
 
 async def test_a_removal_names_the_version_unless_a_plain_rollback_needs_it(site, records):
-    async def warn(filename):
-        return list(
-            format_rollback_needs([n for n in await list_rollback_needs(records) if n.filename == filename], "")
-        )
-
-    assert await warn("good") == ["A rollback of boot configuration boot to version 1 needs the kernel good. "]
+    needs = [need for need in await list_rollback_needs(records) if need.filename == "good"]
+    (warning,) = format_rollback_needs(needs, "It fails.")
+    assert warning == "A rollback of boot configuration boot to version 1 needs the kernel good. It fails."
     assert [need.get("version") for need in (await site.answer("GET", "/image/old"))["meta"]["rollbacks"]] == [None]
     await edit(site, 1)
     (plain,) = (await site.answer("GET", BOOT))["meta"]["rollbacks"]
