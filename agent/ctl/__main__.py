@@ -11,6 +11,7 @@ lazy from agent.ctl.cli.dispatch import run_command
 lazy from agent.ctl.cli.invalid_config import add_config_error
 lazy from agent.ctl.cli.parser import UsageExit, asks_for_json, parse_arguments
 lazy from agent.ctl.cli.signal_wakeup import wake_after_signals
+lazy from agent.ctl.cli.stale_warnings import print_stale_warnings
 lazy from agent.ctl.commands.shared.options import DEFAULT_SOCKET
 lazy from agent.ctl.display.errors import CliError, ExitStatus, NoAgent
 lazy from agent.ctl.display.json_output import print_failure
@@ -41,6 +42,8 @@ def main(words: list[str]) -> int:
     except Exception as err:
         _print_if_json(words, CliError(str(err) or repr(err)))
         raise
+    finally:
+        print_stale_warnings()
 
 
 def _print_if_json(words: list[str], err: CliError) -> None:

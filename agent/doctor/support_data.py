@@ -29,7 +29,7 @@ _JOURNALCTL = (
 _SECRET_NAME = "(?:pass(?:wd|word|phrase)?|pwd|secret|token|credential|key|entitlement)"
 _SECRET_VALUE = r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s,;&"']+)"""
 _SYSTEM_ERROR = "|".join(re.escape(os.strerror(code)) for code in errno.errorcode)
-_UNKNOWN_SETTING = r"(?<=unrecognized key): [a-z_.-]+\d{,2}[a-z]*\s*$|(?<=_parse_next_key): Parsing error "
+_UNKNOWN_SETTING = r"(?<=unrecognized key): [a-z_.-]++\d{,2}[a-z]*+\s*$|(?<=_parse_next_key): Parsing error "
 """Slurm's words for a misspelt line of its configuration."""
 _SEPARATOR = rf"""(?!{_UNKNOWN_SETTING})\s*(?:=|:(?! (?:{_SYSTEM_ERROR})[.,;:)"']*(?:$|(?<=\W)\s)))\s*"""
 """Between a name and its secret. In `host_key: Permission denied`, no secret follows."""
@@ -41,17 +41,17 @@ _SECRETS = (
     r"""(\bbearer\s+)[^\s"',;]+""",
     # A JSON Web Token. A join token is one too.
     r"()\beyJ[\w.=-]{8,}",
-    # The user and the password in a URL.
-    r"""(\b[a-z][a-z0-9+.-]*://)[^\s"'<>]*(?=@)""",
+    # The user and the password in a URL. Without them, the second half skips the URL, so that it is read only once.
+    r"""(://)[^\s"'<>]*(?=@)|://[^\s"'<>]*""",
     # Every value in the query of a URL.
     r"""([?&][\w.-]+=)[^\s&"']+""",
     # A line of a configuration file, to its end. The path of a file is no secret.
     rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}{_SEPARATOR})(?!/)\S.*",
     # Anywhere else: password=..., "api_key": "..." and --token ...
     rf"""({_SECRET_NAME}["']?{_SEPARATOR})(?!/){_SECRET_VALUE}""",
-    rf"(--[\w-]*{_SECRET_NAME}\s+)(?!/){_SECRET_VALUE}",
+    rf"((?<![\w-])(?=[\w-]*?--)[\w-]*{_SECRET_NAME}\s+)(?!/){_SECRET_VALUE}",
 )
-"""The first group of each pattern is kept."""
+"""The first group of each pattern is kept. None may read a part of a line again from each of many starts."""
 
 
 def collect_files(configuration: Path) -> dict[str, str]:
@@ -93,8 +93,12 @@ def _redact_line(line: str) -> str:
     """Mask the secrets in one line. These patterns are too slow for the whole text."""
     if re.search(_SECRET_HINT, line):
         for secret in _SECRETS:
-            line = re.sub(secret, r"\1***", line, flags=re.IGNORECASE)
+            line = re.sub(secret, _mask_match, line, flags=re.IGNORECASE)
     return line
+
+
+def _mask_match(match: re.Match[str]) -> str:
+    return match[0] if match[1] is None else f"{match[1]}***"
 
 
 def _read_end(log: Path) -> str:

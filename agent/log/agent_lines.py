@@ -1,7 +1,7 @@
 """Selects the agent's own lines in the journal, for `cw-headctl logs` on this head and from another one."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
@@ -50,6 +50,12 @@ class LineFilter:
             yield _match_head(self.head_uid, uid_field="HEAD_UID", name_field="HEAD_NAME")
         if self.audit:
             yield "AUDIT=1"
+
+
+def is_own_line(entry: Mapping[str, str]) -> bool:
+    """Return whether the log of the agent or of root's cw-headctl has written an entry, and so has masked it."""
+    is_of_command = entry.get("SYSLOG_IDENTIFIER") == COMMAND_IDENTIFIER and entry.get("_UID") == "0"
+    return entry.get("_TRANSPORT") == "journal" and (is_of_command or entry.get("_SYSTEMD_UNIT") == SERVICE_UNIT)
 
 
 def is_head_name(value: str) -> bool:

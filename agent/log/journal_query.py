@@ -1,7 +1,9 @@
 """Command lines of journalctl for the lines of services and of the agent."""
 
+import json
 import math
 import os
+import re
 import subprocess
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -29,31 +31,54 @@ def is_line_count(text: str) -> bool:
     return text == "all" or (text.isascii() and text.isdecimal() and len(text) < 10)
 
 
-def range_options(lines: str | None, since: str | None) -> list[str]:
-    """Return the options of journalctl for a number of lines and a start. With a start, the default is all lines.
+def range_options(lines: str | None, since: str | None, until: str | None = None) -> list[str]:
+    """Return the options of journalctl for a number of lines and two times. With a start, the default is all lines."""
+    lines = lines or (None if since else DEFAULT_LINES)
+    times = [f"--{name}={_to_systemd_time(text)}" for name, text in (("since", since), ("until", until)) if text]
+    return [*([f"--lines={lines}"] if lines else []), *times]
 
-    A duration such as `1h` means so long ago. Old versions of journalctl cannot read ISO 8601, which --json prints.
-    """
-    if not since:
-        return [f"--lines={lines or DEFAULT_LINES}"]
-    if since.strip()[:1] not in "+-" and since.strip()[-1].isalpha():
+
+def _to_systemd_time(text: str) -> str:
+    """A duration such as `1h` means so long ago. Old versions of systemd cannot read ISO 8601, which --json prints."""
+    if text.strip()[:1] not in "+-" and text.strip()[-1].isalpha():
         with suppress(ValueError, OverflowError):
-            since = f"-{math.ceil(parse_duration(since))}s"
-    if "T" in since:
+            text = f"-{math.ceil(parse_duration(text))}s"
+    if "T" in text:
         with suppress(ValueError, OverflowError):
-            since = f"@{datetime.fromisoformat(since).timestamp()}"
-    return [*([f"--lines={lines}"] if lines else []), f"--since={since}"]
+            text = f"@{datetime.fromisoformat(text).timestamp()}"
+    return text
+
+
+def resolve_time(text: str) -> float | None:
+    """Return the seconds since 1970 that journalctl would read in this process. None if it could not. Blocks."""
+    command = ["systemd-analyze", "timestamp", "--", _to_systemd_time(text)]
+    found = re.search(rb"UNIX seconds: @([\d.]+)", _run(command))
+    return float(found[1]) if found else None
+
+
+def without_time_zone(since: str | None) -> str | None:
+    """Return a start that means the same to an agent in any time zone. One that is invalid stays as it is. Blocks."""
+    if not since or _to_systemd_time(since).startswith(("+", "-")):
+        return since or None
+    seconds = resolve_time(since)
+    return since if seconds is None else f"@{seconds:.6f}"
 
 
 def select_newest(command: Sequence[str]) -> list[str]:
     """Of --lines and --since in a command line of journalctl, keep the one that selects fewer lines. Blocks.
 
-    With both, old versions show the oldest lines of the range.
+    With both, old versions show the oldest lines of the range. With --until, they count from the end of the journal.
     """
     options = {word.partition("=")[0]: word for word in command}
     limit = options.get("--lines", "").partition("=")[2]
-    if "--since" not in options or not limit.isdecimal():
+    if not options.keys() & {"--since", "--until"} or not limit.isdecimal():
         return list(command)
+    if "--until" in options:
+        newest = _read_output([*command, "--reverse", "--output=json", "--output-fields=_TRANSPORT"]).splitlines()
+        if not newest:
+            return list(command)
+        rest = [word for word in command if word not in (options["--lines"], options.get("--since"))]
+        return [*rest, f"--cursor={json.loads(newest[-1])['__CURSOR']}"]
     probe = [word for word in command if word != "--follow"]
     count = _read_output([*probe, "--output=cat", "--output-fields=_TRANSPORT"]).count(b"\n")
     if not count:
@@ -118,7 +143,10 @@ def has_output(command: Sequence[str]) -> bool:
 
 
 def _read_output(command: Sequence[str]) -> bytes:
-    command = [*command, "--quiet"]
+    return _run([*command, "--quiet"])
+
+
+def _run(command: Sequence[str]) -> bytes:
     try:
         done = subprocess.run(
             command, env=journalctl_environment(), capture_output=True, timeout=_PROBE_TIMEOUT, check=False

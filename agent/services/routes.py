@@ -116,7 +116,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     paused = supervisor.restarter.pauses.reason(unit_name)
     return Result(
         ServiceDetails(
-            service=supervisor.states.service(unit),
+            service=msgspec.structs.replace(supervisor.states.service(unit), type=unit.type or details.type),
             exit=details.exit_description or None,
             decision=str(decision.reason) if decision else None,
             next_restart=supervisor.restarter.next_restart(unit_name),

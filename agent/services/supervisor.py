@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from typing import Any
@@ -19,7 +20,7 @@ from agent.base.text.advice import Message, Text, Worded
 from agent.base.text.service_names import find_known_aliases, full_name, short_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
-from agent.services.actions import own_unit
+from agent.services.actions import messages, own_unit
 from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner
 from agent.services.actions.runner import ActionRunner
@@ -190,7 +191,17 @@ class Supervisor:
         """Parse and check a request for actions. Raises InvalidValue, or Unavailable without systemd."""
         names = await self.table.resolve_names(body.get("services"))
         self.table.require_connection()
-        return parse_request(body, names, self.unit)
+        request = parse_request(body, names, self.unit)
+        if not request.untyped:
+            return request
+        # systemd unloads a static unit that does not run.
+        details = dict(zip(request.untyped, await asyncio.gather(*map(self.details, request.untyped)), strict=True))
+
+        def find_with_type(name: str) -> Unit | None:
+            unit = self.unit(name)
+            return replace(unit, type=details[name].type) if unit and name in details else unit
+
+        return parse_request(body, names, find_with_type)
 
     async def run_actions(self, request: ActionRequest, caller: Text = "") -> list[ServiceResult]:
         """Run the actions of a request. They continue if the client disconnects.
@@ -210,6 +221,8 @@ class Supervisor:
             results[OWN_UNIT] = [
                 own_unit.predict_result(action, others_succeeded=succeeded) for action in request.actions
             ]
+        for name, reason in request.stays_down.items():
+            results[name][-1] = messages.add_start_advice(results[name][-1], name, reason)
         for name, reason in request.left_out.items():
             results[name] = [ActionResult(action, ActionStatus.SKIPPED, reason, 0.0) for action in request.actions]
         return [

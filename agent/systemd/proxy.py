@@ -309,15 +309,19 @@ class SystemdProxy:
         had_process = dbus_interface.has_run_before_exit(*times)
         return {"had_process": had_process, "was_killed": code > dbus_interface.CLD_EXITED}
 
-    async def _has_completed(self, path: str) -> bool:
-        """Return whether the main process exited with status 0 while its unit was active, and so not in a stop."""
+    async def _read_own_end(self, path: str) -> dict[str, Any]:
+        """Return how the main process ended, if it did while its unit was active, and so not in a stop."""
         code, status, main_exit, active_exit = await asyncio.gather(
             self.get(path, SERVICE_INTERFACE, "ExecMainCode"),
             self.get(path, SERVICE_INTERFACE, "ExecMainStatus"),
             self.get(path, SERVICE_INTERFACE, "ExecMainExitTimestampMonotonic"),
             self.get(path, UNIT_INTERFACE, "ActiveExitTimestampMonotonic"),
         )
-        return bool(code == dbus_interface.CLD_EXITED and status == 0 and main_exit <= active_exit)
+        if main_exit > active_exit:
+            return {}
+        if code > dbus_interface.CLD_EXITED:
+            return {"main_exit": dbus_interface.format_exit(code, status)}
+        return {"has_completed": code == dbus_interface.CLD_EXITED and status == 0}
 
     async def _only_waits(self, path: str) -> bool:
         """Return whether a one-shot has "wait" in its name, delays one of WAIT_TARGETS, and controls nothing.
@@ -366,7 +370,7 @@ class SystemdProxy:
         if active_state == "inactive":
             tested, met = await asyncio.gather(unit("ConditionTimestamp"), unit("ConditionResult"))
             fields["condition_met"] = not tested or bool(met)
-            fields["has_completed"] = bool(tested) and await self._has_completed(path)
+            fields |= await self._read_own_end(path) if tested else {}
         if active_state == "failed":
             run = await asyncio.gather(
                 unit("ActiveEnterTimestampMonotonic"),

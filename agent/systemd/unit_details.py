@@ -1,5 +1,6 @@
 """Details of one unit, from its properties and the states of related units."""
 
+import asyncio
 import math
 import os
 import signal
@@ -11,7 +12,7 @@ from typing import Any
 from agent.base.disks import file_presence
 from agent.base.disks.disks import Disks
 from agent.base.disks.listing import list_entries
-from agent.systemd.dbus_interface import CLD_EXITED, format_exit
+from agent.systemd.dbus_interface import CLD_EXITED, UNIT_INTERFACE, format_exit, unit_path
 from agent.systemd.proxy import REQUIREMENTS, SystemdProxy
 from agent.systemd.units import ACTIVE_STATES, CLEAN_EXIT, Enablement, UnitDetails
 
@@ -106,6 +107,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         missing_requirements=tuple(name for name in requires if states.get(name) in _NOT_UP_YET),
         requires=requires,
         bound_by=related_units(found, "BoundBy"),
+        type=str(found.get("Type", "")),
         stop_when_unneeded=bool(found.get("StopWhenUnneeded", False)),
         start_attempted=bool(found.get("ConditionTimestampMonotonic", 0)),
         started_at=int(found.get("InactiveExitTimestamp", 0)),
@@ -127,6 +129,13 @@ async def find_upholders(systemd: SystemdProxy, unit: str) -> tuple[str, ...]:
         if job_type != "stop" and (active_state in _ACTIVE or job_type):
             upholders.append(name)
     return tuple(sorted(upholders))
+
+
+async def read_order(systemd: SystemdProxy, unit: str) -> set[tuple[str, str]]:
+    """Return the After= and Before= of a unit, as pairs of an earlier and a later unit. Raises BusError."""
+    path = unit_path(unit)
+    after, before = await asyncio.gather(*(systemd.get(path, UNIT_INTERFACE, name) for name in ("After", "Before")))
+    return {(other, unit) for other in after} | {(unit, other) for other in before}
 
 
 async def read_enablement(disks: Disks, systemd: SystemdProxy, unit: str) -> Enablement:

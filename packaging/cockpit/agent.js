@@ -20,6 +20,8 @@ export class Agent {
     // The requests are made as the user who is logged in, so the agent's journal has that name.
     static superuser = null;
     static socket = "/run/clusterware-head-agent.sock";
+    // If its last answer came without a quorum: the time of its records, in milliseconds since 1970.
+    staleSince = null;
 
     // `head` is the uid of another head that answers instead of this one.
     constructor(head = "") {
@@ -32,8 +34,12 @@ export class Agent {
         const http = cockpit.http(Agent.socket, { superuser: Agent.superuser });
         const options = { method, path, headers: { ...this.headers, ...headers }, body: body ? JSON.stringify(body) : "" };
         let etag;
+        const onHeaders = received => {
+            etag = received.get("ETag");
+            this.staleSince = received.has("X-Stale") ? Date.now() - 1000 * received.get("X-Stale") : null;
+        };
         return new Promise((resolve, reject) => http.request(options)
-            .response((_, received) => { etag = new Headers(received).get("ETag") })
+            .response((_, received) => onHeaders(new Headers(received)))
             .then(text => resolve({ ...JSON.parse(text), etag }), (problem, text) => reject(new Failure(this.head, problem, text))));
     }
 

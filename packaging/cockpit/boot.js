@@ -26,7 +26,7 @@ export function drawBootconfigs(view) {
                 [element("b", {}, name), element("div", { class: "dim" }, set?.url)],
                 [image ? nameImage(image) : "–", set && describeServed(set)],
                 set ? describeActive(set) : setsAnswer.value ? "–" : view.caption(setsAnswer),
-                element("div", { class: "actions" }, view.button("History", name, tell => showHistory(view, uid, name, tell))),
+                element("div", { class: "actions" }, view.button("History", name, tell => showHistory(view, uid, name, tell), { writer: null })),
             ],
         };
     });
@@ -59,6 +59,7 @@ function describeActive({ in_force: current, behind, awaiting }) {
 
 async function showHistory(view, uid, name, tell) {
     const answer = await view.state.own.request("GET", `/bootconfig/${uid}/history`);
+    const stale = view.describeStale(view.state.own);
     const rows = answer.data.toReversed().map(version => {
         const { number, at, by, current, changed, refused, obstacle } = version;
         const values = { ...version, image: version.image_name ?? version.image };
@@ -71,11 +72,12 @@ async function showHistory(view, uid, name, tell) {
                 [changed.map(field => element("div", {}, `${field}: ${formatValue(values[field])}`)),
                     refused && element("div", { class: "failed" }, `Refused: ${refused}`),
                     obstacle && element("div", { class: "dim" }, OBSTACLES[obstacle] ?? obstacle)],
-                number && !current && !obstacle && element("div", { class: "actions" }, back),
+                number && !current && !obstacle && !stale && element("div", { class: "actions" }, back),
             ],
         };
     });
-    const number = await view.ask(`History of ${name}, for all heads`, element("table", {}, table(["Version", "Made", "Changed", ""], rows)));
+    const content = [stale && warning(stale), element("table", {}, table(["Version", "Made", "Changed", ""], rows))];
+    const number = await view.ask(`History of ${name}, for all heads`, content);
     if (number)
         await rollBack(view, uid, number, tell);
 }

@@ -3,8 +3,11 @@ const HANDLERS = ["onclick", "onchange"];
 
 export const $ = id => document.getElementById(id);
 
+// As `sanitize` of cw-headctl. A browser would hide such a character, or let it turn the text around.
+const printable = text => String(text).replace(/(?! )[\p{C}\p{Z}]/gu, "?");
+
 const toNodes = children =>
-    children.flat(Infinity).filter(Boolean).map(child => child instanceof Node ? child : new Text(child));
+    children.flat(Infinity).filter(Boolean).map(child => child instanceof Node ? child : new Text(printable(child)));
 
 // A child that is null, false or empty is left out. `data-key` says what an element stands for: see `render`.
 export function element(name, attributes, ...children) {
@@ -12,6 +15,8 @@ export function element(name, attributes, ...children) {
     for (const [key, value] of Object.entries(attributes)) {
         if (HANDLERS.includes(key))
             made[key] = value;
+        else if (key === "aria-label")
+            made.setAttribute(key, printable(value));
         else if (value !== false && value !== null && value !== undefined)
             made.setAttribute(key, value === true ? "" : value);
     }

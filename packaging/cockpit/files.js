@@ -5,8 +5,8 @@ import { describeKept, warnOfRemoval, warnOfSearch } from "./warnings.js";
 
 const SHOWN = 100;
 const SHARES = {
-    booted: "booted", unused_images: "unused images", unused_files: "unused files", kept: "kept", trash: "trash",
-    other: "outside the store", free: "free",
+    booted: "booted", unused_images: "unused images", unused_files: "unused files", of_site: "files of the site",
+    kept: "kept", trash: "trash", other: "outside the store", free: "free",
 };
 // The sorted files of each answer. A store can have very many, and the page is drawn for each event.
 const sorted = new WeakMap();
@@ -18,7 +18,7 @@ export function drawFiles(view) {
     const unmanaged = meta?.unmanaged ?? { files: 0, largest: [] };
     if (answer.value && view.selected.size)
         view.selected = view.selected.intersection(new Set([...unused, ...unmanaged.largest].map(file => file.filename)));
-    render($("disk"), describeDisk(view.state.get("disk").value?.data));
+    render($("disk"), describeDisk(view.state.get("disk").value?.data, unmanaged.bytes ?? 0));
     drawList(view, "unused", unused, meta, answer.value ? "A cleanup would remove nothing." : view.caption(answer));
     drawList(view, "unmanaged", unmanaged.largest, unmanaged, "");
     $("of-site").hidden = !unmanaged.files;
@@ -29,7 +29,7 @@ export function drawFiles(view) {
     render($("file-actions"), view.state.report && [
         meta && filenames.length > 0 && view.button(`Move ${count(filenames.length, "file")} to the trash`, "", moveSelected),
         unused.length > 0 && view.button("Move all to the trash", "", moveAll),
-        view.button("Rescan", "the store", () => view.state.refresh()),
+        view.button("Rescan", "the store", () => view.state.refresh(), { writer: null }),
     ]);
 }
 
@@ -89,10 +89,13 @@ async function moveToTrash(view, method, path, body, tell) {
     tell(kept);
 }
 
-function describeDisk(usage) {
+// The agent's share of the unused files includes those of the site, which no cleanup takes.
+function describeDisk(usage, siteBytes) {
     if (!usage)
         return null;
-    const shares = Object.entries(SHARES).map(([key, title]) => ({ key, title, bytes: usage[key].bytes ?? usage[key] }));
+    const ofSite = Math.min(siteBytes, usage.unused_files.bytes);
+    const divided = { ...usage, unused_files: usage.unused_files.bytes - ofSite, of_site: ofSite };
+    const shares = Object.entries(SHARES).map(([key, title]) => ({ key, title, bytes: divided[key].bytes ?? divided[key] }));
     const parts = shares.filter(({ bytes }) => bytes).map(({ key, title, bytes }) => {
         // Cockpit's policy forbids the attribute `style`, so another width needs a new element.
         const width = 1000 * bytes / usage.size;

@@ -5,6 +5,7 @@ import { count, explain, nameOf } from "./text.js";
 
 // These states need not be a finding, and are no evidence that a service is well.
 const PENDING_STATES = ["starting", "unchecked", "unknown"];
+const CLEAN = "/database/clean";
 
 // `choose` gets the uid of the head that the user wants to see.
 export function drawFindings(view, choose) {
@@ -45,14 +46,14 @@ function describe(view, { id, level, check, subject, detail, detail_steps: detai
             journal.map(line => element("div", {}, element("samp", {}, line))),
             todo && element("div", { class: "dim" }, view.message(todo, steps))),
         element("div", { class: "actions" },
-            action && view.button(action.title, name, tell => perform(view, action, tell)),
-            view.button(ignored ? "Count again" : "Ignore", `${check}: ${name}`, ignore, id)));
+            action && view.button(action.title, name, tell => perform(view, action, tell), { writer: action.path === CLEAN ? view.state.own : null }),
+            view.button(ignored ? "Count again" : "Ignore", `${check}: ${name}`, ignore, { key: id, writer: null })));
 }
 
 async function perform(view, { method, path, body }, tell) {
     if (path === "/head/services")
         return changeServices(view, body, tell);
-    if (path === "/database/clean")
+    if (path === CLEAN)
         return clean(view, tell);
     await view.state.agent.request(method, path, body);
     await view.state.refresh();
@@ -62,12 +63,12 @@ async function perform(view, { method, path, body }, tell) {
 async function clean(view, tell) {
     const agent = view.state.own;
     const describeAction = ({ action, kind, target, reason }) => `${action} ${kind} ${target}: ${reason}`;
-    const { data: planned } = await agent.request("GET", "/database/clean");
+    const { data: planned } = await agent.request("GET", CLEAN);
     if (!planned.actions.length)
         return tell(paragraph("There is nothing to clean."));
     if (!await view.confirm(`Clean the database from ${view.ownName}?`, list(planned.actions, describeAction), "Clean"))
         return;
-    const { data: done } = await agent.request("POST", "/database/clean", { plan: planned.plan });
+    const { data: done } = await agent.request("POST", CLEAN, { plan: planned.plan });
     tell(paragraph(`Done: ${count(done.performed.length, "action")}.`), list(done.skipped, one => `Skipped: ${describeAction(one)}`),
         done.store_error && paragraph(`Skipped: the file store: ${done.store_error}`));
 }

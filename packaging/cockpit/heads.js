@@ -7,17 +7,17 @@ const LEVELS = { up: "ok", down: "failed", maintenance: "off" };
 export function drawHeads(view) {
     const answer = view.state.get("heads");
     const { report } = view.state;
-    const heads = answer.value?.data ?? {};
+    const witnesses = answer.value?.meta.witnesses ?? {};
+    const heads = { ...answer.value?.data, ...witnesses };
     const members = report?.members?.all ?? [];
-    const up = Object.keys(heads).filter(uid => heads[uid].state === "up");
     const rows = Object.entries(heads).map(([uid, head]) => ({
         key: uid,
         isBad: head.state === "down",
         cells: [
-            element("b", {}, nameOf(uid)),
-            badge(head.state, LEVELS[head.state] ?? "warning"),
+            [element("b", {}, nameOf(uid)), uid in witnesses && element("div", { class: "dim" }, "witness")],
+            [badge(head.state, LEVELS[head.state] ?? "warning"), head.state === "maintenance" && ` until ${time(head.maintenance)}`],
             time(head.since),
-            hearing(up.filter(other => other !== uid), head.heard_by, answer.value.meta.timeout),
+            hearing(Object.keys(heads).filter(other => other !== uid), head.heard_by, answer.value.meta.timeout),
             role(members.find(one => one.head === uid)),
         ],
     }));
@@ -26,10 +26,15 @@ export function drawHeads(view) {
     $("database").textContent = database(report);
 }
 
-const hearing = (others, ages, timeout) => others.length ? others.map(uid => {
-    const isHeard = ages[uid] < timeout;
-    return element("span", { class: isHeard ? "ok" : "failed" }, `${isHeard ? "✓" : "✗ not by"} ${nameOf(uid)} `);
-}) : "–";
+// Counts as `cw-headctl status` does.
+function hearing(others, ages, timeout) {
+    if (!others.length || !ages)
+        return "–";
+    const isHeardBy = uid => ages[uid] < timeout;
+    const marks = others.map(uid =>
+        element("span", { class: isHeardBy(uid) ? "ok" : "failed" }, ` ${isHeardBy(uid) ? "✓" : "✗ not by"} ${nameOf(uid)}`));
+    return [`${others.filter(isHeardBy).length} of ${others.length}:`, marks];
+}
 
 function role(one) {
     if (!one)

@@ -9,12 +9,14 @@ export function drawImages(view) {
     const images = answer.value?.data ?? [];
     const holders = view.state.get("holders").value;
     const files = new Map(holders?.data.map(file => [file.filename, file]));
-    const largest = new Set(images.toSorted((a, b) => b.size - a.size).slice(0, SHOWN));
-    const rows = images.filter(image => largest.has(image)).map(image => {
+    const isBad = ({ filename }) => Boolean(files.get(filename)?.missing.length || files.get(filename)?.damaged.length);
+    const badFirst = (a, b) => isBad(b) - isBad(a);
+    const shown = new Set(images.toSorted((a, b) => badFirst(a, b) || b.size - a.size).slice(0, SHOWN));
+    const rows = images.filter(image => shown.has(image)).sort(badFirst).map(image => {
         const file = files.get(image.filename);
         return {
             key: `${image.source}/${image.uid}`,
-            isBad: file?.missing.length || file?.damaged.length,
+            isBad: isBad(image),
             cells: [
                 element("b", {}, image.name ?? image.uid),
                 image.size === null ? "–" : size(image.size),
@@ -26,7 +28,7 @@ export function drawImages(view) {
     const caption = answer.value ? "There are no images." : view.caption(answer);
     render($("images"), table(["Image", "Size", "Used by", "Heads"], rows, caption));
     const unused = images.filter(image => image.unused_since).length;
-    const more = images.length > SHOWN ? `, the ${SHOWN} largest are shown` : "";
+    const more = images.length > SHOWN ? `, ${SHOWN} are shown: those with a problem, and the largest` : "";
     $("images-size").textContent = images.length ? `${count(images.length, "image")}, ${unused} unused${more}` : "";
 }
 

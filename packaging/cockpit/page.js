@@ -1,7 +1,7 @@
 // Starts the page: who may use it, and which head is shown.
 import { Agent } from "./agent.js";
 import { drawBootconfigs } from "./boot.js";
-import { $, code, element, paragraph, render } from "./elements.js";
+import { $, code, element, paragraph, render, warning } from "./elements.js";
 import { drawFiles } from "./files.js";
 import { drawFindings } from "./findings.js";
 import { drawHeads } from "./heads.js";
@@ -12,6 +12,7 @@ import { drawTrash } from "./trash.js";
 import { View, showResult } from "./view.js";
 
 let view = null;
+let hasSessionEnded = false;
 // The states of the heads and witnesses by uid, as this head last saw them.
 let members = new Map();
 
@@ -40,7 +41,7 @@ function draw() {
     const now = members.get(view.head);
     if (now !== before && (now === "down" || !report))
         return show(view.head);
-    $("name").textContent = view.name;
+    render($("name"), view.name);
     $("about").textContent = report ? `version ${report.version}` : "";
     render($("head"), [...members.keys()].map(uid => element("option", { "data-key": uid, value: uid }, nameOf(uid))));
     $("head").value = view.head || View.ownUid;
@@ -48,6 +49,10 @@ function draw() {
     drawFindings(view, choose);
     for (const drawSection of [drawHeads, drawServices, drawImages, drawBootconfigs, drawFiles, drawTrash])
         drawSection(view);
+    for (const note of document.querySelectorAll("[data-records]")) {
+        const stale = view.describeStale(view.state[note.dataset.records]);
+        render(note, stale && warning(stale));
+    }
 }
 
 // The names in a report are those of cw-headctl, and no two are equal. Until there is one, the descriptions serve.
@@ -71,20 +76,34 @@ const mayOpen = () => cockpit.spawn(["sh", "-c", '[ ! -e "$0" ] || [ -w "$0" ]',
 async function begin(administrator) {
     Agent.socket = await findSocket();
     Agent.superuser = await mayOpen() ? null : "require";
-    const isDenied = Boolean(Agent.superuser) && !administrator.allowed;
-    $("rights").hidden = !isDenied;
-    document.querySelector("main").hidden = isDenied;
-    if (!isDenied)
+    if (hasSessionEnded)
+        return;
+    if (!Agent.superuser || administrator.allowed) {
+        $("rights").hidden = true;
+        document.querySelector("main").hidden = false;
         return show(view?.head ?? "");
-    view?.close();
-    $("choice").hidden = true;
+    }
     const { name } = await cockpit.user();
-    render($("rights"), `The user ${name} may not manage the heads. Turn on administrative access, or have an administrator run `,
+    replacePage(`The user ${name} may not manage the heads. Turn on administrative access, or have an administrator run `,
         code(`usermod -aG clusterware-admin ${name}`), ", then log in again.");
+}
+
+function replacePage(...reason) {
+    view?.close();
+    $("choice").hidden = document.querySelector("main").hidden = true;
+    $("rights").hidden = false;
+    render($("rights"), reason);
+}
+
+function onSessionEnd() {
+    hasSessionEnded = true;
+    replacePage("The session of Cockpit has ended. Reload the page, and log in again.");
 }
 
 $("head").addEventListener("change", event => choose(event.target.value));
 cockpit.transport.wait(() => {
+    // A request fails in the same way if the agent ends. This channel ends only with the session.
+    cockpit.channel({ payload: "null" }).addEventListener("close", onSessionEnd);
     const administrator = cockpit.permission({ admin: true });
     administrator.addEventListener("changed", () => begin(administrator));
 });

@@ -35,10 +35,10 @@ function buttons(view, { name, possible_actions: verbs }) {
             await change("stop")(tell);
     };
     const byVerb = {
-        start: view.button("Start", name, change("start")),
-        restart: view.button("Restart", name, change("restart")),
+        start: view.button("Start", name, change("start"), { writer: null }),
+        restart: view.button("Restart", name, change("restart"), { writer: null }),
         // Without the agent, this page could not start it again.
-        stop: !name.startsWith("clusterware-head-agent") && view.button("Stop", name, stop),
+        stop: !name.startsWith("clusterware-head-agent") && view.button("Stop", name, stop, { writer: null }),
     };
     return verbs.map(verb => byVerb[verb]);
 }

@@ -18,7 +18,7 @@ export class HeadState {
 
     // `head` is empty for this one.
     constructor(head, onChange) {
-        this.agent = new Agent(head);
+        this.agent = head ? new Agent(head) : this.own;
         this.onChange = onChange;
         this.#follow("heads", this.own, "/heads/events");
         this.#follow("report", this.agent, "/head/doctor/events");

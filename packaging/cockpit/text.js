@@ -55,4 +55,4 @@ export const total = ({ files, bytes }) => `${count(files, "file")}, ${size(byte
 
 const TIME_FORMAT = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "short" });
 
-export const time = value => value ? TIME_FORMAT.format(new Date(value)) : "–";
+export const time = value => value ? TIME_FORMAT.format(new Date(value)).replace(/[\p{C}\p{Z}]/gu, " ") : "–";

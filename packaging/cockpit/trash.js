@@ -14,7 +14,8 @@ export function drawTrash(view) {
     const rows = matching.slice(-SHOWN).reverse().map(file => ({
         key: `${file.slot}/${file.filename}`,
         cells: [file.filename, size(file.size), time(file.removed),
-            element("div", { class: "actions" }, view.button("Restore", file.filename, tell => restore(view, file, tell), file.slot))],
+            element("div", { class: "actions" },
+                view.button("Restore", file.filename, tell => restore(view, file, tell), { key: file.slot, writer: null }))],
     }));
     const empty = trash.length ? "No name in the trash has this text." : "The trash is empty.";
     render($("trash"), table(["File", "Size", "Removed", ""], rows, answer.value ? empty : view.caption(answer)));

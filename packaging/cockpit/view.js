@@ -3,7 +3,7 @@
 import { Failure } from "./agent.js";
 import { $, button, element, paragraph } from "./elements.js";
 import { HeadState } from "./state.js";
-import { explain, message, nameOf } from "./text.js";
+import { explain, message, nameOf, time } from "./text.js";
 
 export class View {
     // The head that Cockpit runs on. Empty until its agent has answered.
@@ -59,11 +59,20 @@ export class View {
         return this.state.report ? "Asking the agent…" : "Not known.";
     }
 
+    // Says so if the records of an agent are old. It is null if they are current, and so can be written.
+    describeStale(agent) {
+        if (!agent?.staleSince || !this.state.report)
+            return null;
+        const name = agent.head ? nameOf(agent.head) : this.ownName;
+        return `${name} has no quorum. Its records are from ${time(agent.staleSince)}, may be outdated, and cannot be changed.`;
+    }
+
     // Returns a button that runs `action` with a function that shows a result. `key` tells equal subjects apart.
-    button(title, subject, action, key = "") {
+    // `writer` is the agent whose quorum the action needs, or null.
+    button(title, subject, action, { key = "", writer = this.state.agent } = {}) {
         const id = `${title} ${subject} ${key}`;
         const onclick = async () => {
-            if (this.#running.has(id) || !this.state.report)
+            if (this.#running.has(id) || !this.state.report || this.describeStale(writer))
                 return;
             this.#running.add(id);
             this.redraw();
@@ -72,7 +81,9 @@ export class View {
             this.redraw();
         };
         // A button that is `disabled` would lose the focus.
-        return button(title, subject, onclick, { "data-key": id, "aria-disabled": this.#running.has(id) && "true" });
+        const stale = this.describeStale(writer);
+        const isDisabled = Boolean(stale) || this.#running.has(id);
+        return button(title, subject, onclick, { "data-key": id, "aria-disabled": isDisabled && "true", title: stale });
     }
 
     // The result names its head, because it may arrive after the user has chosen another one.

@@ -10,7 +10,7 @@ from agent.base.text.advice import Message, head
 from agent.ctl.cli.merged_result import HeadOutcome, merge_results
 from agent.ctl.cli.one_head import run_on_head
 from agent.ctl.client.connection import AgentEndpoint
-from agent.ctl.client.head_lookup import head_label, request_roster
+from agent.ctl.client.head_lookup import describe_off, head_label, request_roster
 from agent.ctl.client.parallel import run_in_parallel
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.blocks import Line
@@ -46,8 +46,12 @@ class _AllHeads:
 
     def __init__(self, arguments: Arguments, agent: AgentEndpoint) -> None:
         roster = request_roster(agent)
-        self.labels = {uid: head_label(uid, roster.heads) for uid in sorted(roster.heads)}
-        self._own_uid = roster.own_uid
+        # A command declares it if the next run makes up for this one.
+        skipped = roster.list_off() if "may_skip_heads" in arguments and arguments.may_skip_heads(arguments) else set()
+        for uid in sorted(skipped):
+            eprint(describe_off(uid))
+        self.labels = {uid: head_label(uid, roster.heads) for uid in sorted(roster.heads.keys() - skipped)}
+        self._roster = roster
         self._arguments = arguments
         self._display = arguments.display
         self._agent = _with_new_search_id(agent)
@@ -56,8 +60,9 @@ class _AllHeads:
     def run(self, uid: str, **overrides: object) -> HeadOutcome:
         """Run the command on one head, with some other arguments."""
         agent = self._agent
-        if uid != self._own_uid:
+        if uid != self._roster.own_uid:
             agent = agent.on(uid)
+        overrides["is_in_maintenance"] = self._roster.is_in_maintenance(uid)
         try:
             return run_on_head(Arguments(**vars(self._arguments) | overrides), agent) or notice()
         except CliError as err:

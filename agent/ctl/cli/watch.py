@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 
 from agent.base.text.advice import Message
+from agent.ctl.cli.stale_warnings import print_stale_warnings
+from agent.ctl.client.stale_answers import STALE_ANSWERS
 from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.interaction import Display
@@ -59,6 +61,7 @@ def watch(run: Callable[[], AnyResult | None], interval: float, display: Display
             else:
                 status = result.exit_status
                 _show_result(result, interval, display)
+            print_stale_warnings()
             time.sleep(max(0.0, next_run - time.monotonic()))
     except KeyboardInterrupt:
         return status
@@ -88,7 +91,7 @@ def _draw(result: AnyResult, interval: float) -> None:
     """Write over the last result, so that nothing flickers. Lines that do not fit the screen are counted."""
     lines = format_result(result, sys.stdout)
     columns, rows = os.get_terminal_size(sys.stdout.fileno())
-    room = (rows or 24) - 4
+    room = (rows or 24) - 4 - 2 * len(STALE_ANSWERS.list_warnings())  # They follow, and may wrap.
     shown = [f"Every {interval:g} s, until Ctrl-C. {time.strftime('%H:%M:%S')}", ""]
     for number, line in enumerate(lines):
         room -= 1 + max(len(_STYLE.sub("", line)) - 1, 0) // (columns or 80)  # A long line wraps.

@@ -12,6 +12,7 @@ lazy import msgspec
 from agent.base.api.wire import SEARCH_ID_HEADER
 from agent.base.host.unix_socket import call_with_address
 from agent.base.text.advice import Message, Text, head
+from agent.ctl.client.stale_answers import STALE_ANSWERS
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""
@@ -56,7 +57,14 @@ def send_request(
 ) -> http.client.HTTPResponse:
     """Send a request and wait for the headers of the answer. Raises OSError or HTTPException."""
     begin_request(connection, agent, method, route, body, timeout=timeout, headers={})
-    return connection.getresponse()
+    return get_response(connection, agent)
+
+
+def get_response(connection: http.client.HTTPConnection, agent: AgentEndpoint) -> http.client.HTTPResponse:
+    """Wait for the headers of the answer. Raises OSError or HTTPException."""
+    response = connection.getresponse()
+    STALE_ANSWERS.note(agent.head, response.getheader("X-Stale"))  # Also of a 404: the others may have that object.
+    return response
 
 
 def begin_request(

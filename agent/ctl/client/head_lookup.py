@@ -8,10 +8,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from agent.base.api.basic_endpoints import LIST_HEADS
-from agent.base.text.advice import Message, Text, ctl
+from agent.base.text.advice import Message, Text, ctl, head
 from agent.base.text.head_names import find_candidates, name_heads
 from agent.ctl.client.api import ApiResponse, request
 from agent.ctl.client.connection import DEFAULT_TIMEOUT, AgentEndpoint
+from agent.ctl.client.stale_answers import STALE_ANSWERS
 from agent.ctl.display.errors import CliError, ExitStatus
 
 _UID = re.compile(r"[a-z0-9]{32}")
@@ -31,7 +32,7 @@ class Roster:
         self.own_uid: str = reply.raw_meta.get("self", "")
         self.problem: str | None = reply.raw_meta.get("problem")
         """Why this head is no longer a member."""
-        self.has_quorum = reply.stale_seconds is None
+        self.has_quorum = reply.has_quorum
         self._heartbeat_timeout: float = reply.raw_meta.get("timeout", 0.0)
 
     def is_away(self, uid: str) -> bool:
@@ -40,10 +41,26 @@ class Roster:
         is_heard = any(age < self._heartbeat_timeout for age in (member.get("heard_by") or {}).values())
         return uid != self.own_uid and member.get("state") in ("down", "maintenance") and not is_heard
 
+    def is_in_maintenance(self, uid: str) -> bool:
+        """Return whether a member is in maintenance, whether it runs or not."""
+        return bool(self.members.get(uid, {}).get("state") == "maintenance")
+
+    def list_off(self) -> set[str]:
+        """Return the heads that are in maintenance and silent. Without a quorum, this head may be the one cut off."""
+        return {uid for uid in self.heads if self.has_quorum and self.is_in_maintenance(uid) and self.is_away(uid)}
+
+
+def describe_off(uid: str) -> Message:
+    """Say that a command has left out one of `Roster.list_off`."""
+    return Message(t"Skipped {head(uid, 'head ')}: it is in maintenance, and does not answer.")
+
 
 def request_roster(agent: AgentEndpoint, doing: Text = "list the heads", timeout: float = DEFAULT_TIMEOUT) -> Roster:
     """Ask the agent for the members of its cluster. Raises CliError."""
-    return Roster(request(agent, LIST_HEADS, doing=doing, timeout=timeout))
+    roster = Roster(request(agent, LIST_HEADS, doing=doing, timeout=timeout))
+    if agent.head is None:
+        STALE_ANSWERS.own_uid = roster.own_uid
+    return roster
 
 
 def find_head(agent: AgentEndpoint, name: str) -> str:
@@ -64,7 +81,7 @@ def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
 
 def head_label(uid: str, heads: Mapping[str, Mapping[str, Any]]) -> str:
     """Return the head of a row in a pipe: the description if it is short and unique, otherwise the uid."""
-    descriptions = [head.get("description") for head in heads.values()]
+    descriptions = [member.get("description") for member in heads.values()]
     own: str | None = heads[uid].get("description")
     if own and len(own) <= _MAX_LABEL and descriptions.count(own) == 1:
         return own

@@ -4,6 +4,8 @@ from agent.base.host.names import ETCD_UNIT, SERVICE_UNIT
 
 OWN_UNITS = (SERVICE_UNIT, ETCD_UNIT)
 """No pattern selects these."""
+DISABLED_STATES = ("disabled", "indirect", "linked", "linked-runtime", "masked", "masked-runtime")
+"""The states of a unit file after `disable` or `mask`. A static unit cannot be disabled."""
 
 
 def is_stopped(active_state: str, service_type: str, *, stop_requested: bool) -> bool:

@@ -13,6 +13,7 @@ from agent.base.text.advice import Command, Message
 from agent.base.text.formatting import strip_colours
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
+from agent.log.agent_lines import is_own_line
 from agent.log.journal_query import (
     ALL_NAMESPACES,
     CLOSED_DIRECTORY,
@@ -23,7 +24,7 @@ from agent.log.journal_query import (
 from agent.services.journal.invocations import ENTRY_FIELDS
 from agent.web.connections.event_streams import MAX_EVENT_BYTES
 
-LINE_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT")
+LINE_FIELDS = ("MESSAGE", "PRIORITY", "SYSLOG_IDENTIFIER", "UNIT", "_COMM", "_PID", "_SYSTEMD_UNIT", "_TRANSPORT")
 _BATCH_BYTES = 2**16
 """A thread and a write for each line would cost more than the line itself."""
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
@@ -119,6 +120,8 @@ def parse_entry(line: bytes) -> dict[str, str]:
     """
     entry = {name: _to_text(value) for name, value in msgspec.json.decode(line, type=dict[str, Any]).items()}
     entry.pop("_CMDLINE", None)  # That of cw-headctl can have any secret.
+    if is_own_line(entry):  # The wider patterns would hide names, such as that of an image `turnkey`.
+        return {"MESSAGE": "", **entry}
     # Colours go first: one between a key and its value would hide a secret from the search.
     return {**entry, "MESSAGE": redact_secrets(strip_colours(entry.get("MESSAGE", "")))}
 

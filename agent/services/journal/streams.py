@@ -42,10 +42,10 @@ class JournalStreams:
         options = [f"--priority={priority}"] if priority else []
         if options and not await JOURNAL_READER.run(accepts_options, options):
             raise InvalidValue("priority must be a level such as warning, or a range such as err..warning")
-        if cursor:
-            options.append(f"--after-cursor={cursor}")
+        if cursor:  # If that line is gone, --after-cursor of systemd 252 skips the next one.
+            options.append(f"--cursor={cursor}")
         command = agent_journal_command(wanted, [*range_options(lines, since), *options], follow=follow)
-        return self._stream(await self._prepare(command, since), None)
+        return self._stream(await self._prepare(command, since), None, cursor)
 
     async def _prepare(self, command: Sequence[str], since: str) -> list[str]:
         if self._slots.locked():
@@ -56,17 +56,22 @@ class JournalStreams:
                 raise InvalidValue("since must be a duration or a time, such as 1h, today or 2026-11-24")
             return await JOURNAL_READER.run(select_newest, command)
 
-    async def _stream(self, command: Sequence[str], fields: Sequence[str] | None) -> Chunks:
+    async def _stream(self, command: Sequence[str], fields: Sequence[str] | None, sent_cursor: str = "") -> Chunks:
         async with self._slots, run_journalctl(command, fields) as output:
-            while events := await _next_events(output):
-                yield events
+            while (entries := await _wait_for_entries(output)) != []:
+                unsent = [entry for entry in entries or () if not _is_same_line(entry["__CURSOR"], sent_cursor)]
+                yield b"".join(encode_event("line", entry) for entry in unsent) or KEEP_ALIVE_COMMENT
         yield encode_event("done", {})
 
 
-async def _next_events(output: asyncio.StreamReader) -> bytes:
-    """The events for the next lines, or a comment if none comes for some time. Empty at the end."""
+async def _wait_for_entries(output: asyncio.StreamReader) -> list[dict[str, str]] | None:
+    """Return the next lines, or None if none comes for some time. Empty at the end."""
     try:
-        entries = await next_entries(output, KEEP_ALIVE_INTERVAL)
+        return await next_entries(output, KEEP_ALIVE_INTERVAL)
     except TimeoutError:
-        return KEEP_ALIVE_COMMENT
-    return b"".join(encode_event("line", entry) for entry in entries)
+        return None
+
+
+def _is_same_line(cursor: str, other: str) -> bool:
+    """A cursor begins with a sequence number, which changes when journald moves the line to the disk."""
+    return bool(other) and cursor.partition(";b=")[2] == other.partition(";b=")[2]

@@ -190,6 +190,9 @@ def advise_parts(parts: Sequence[Unit]) -> Message:
 
 def advise_trigger(trigger: Trigger, service: Unit | None) -> Message:
     """Advise how to start a socket, timer or path. `service` is the unit that it starts, if the agent follows that."""
+    if trigger.load_state == "not-found" and trigger.active_state == "failed":  # systemd keeps it until a reset.
+        reset = systemctl("reset-failed", trigger.name)
+        return Message(t"if you have removed it on purpose, run `{reset}`. Otherwise {advise_repair(trigger)}")
     requirement = service.unloadable if service else None
     for unit in (trigger, service, requirement):
         if unit is not None and unit.load_state != "loaded":

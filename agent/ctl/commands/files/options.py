@@ -53,6 +53,7 @@ def _add_removal(commands: Subparsers) -> None:
     )
     removal.add_argument("--recursive", action="store_true", help="remove the unused files below the named directories")
     add_lock_timeout_option(removal)
+    removal.set_defaults(may_skip_heads=lambda arguments: not arguments.filename)
 
 
 def _add_copy_commands(commands: Subparsers) -> None:

@@ -27,7 +27,7 @@ def list_unused(arguments: Arguments) -> Result[UnusedFiles]:
     doing = "list the unused files"
     with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         reply = request(arguments.agent, LIST_UNUSED, doing=doing)
-    unused = UnusedFiles(reply.data, reply.meta, has_quorum=reply.stale_seconds is None)
+    unused = UnusedFiles(reply.data, reply.meta, has_quorum=reply.has_quorum)
     as_json = {
         "unused": reply.raw_data,
         "kept": reply.raw_meta["kept"],
@@ -68,7 +68,7 @@ def show_usage(arguments: Arguments) -> Result[DiskShares] | Result[DirectoryLis
     if arguments.directory is not None:
         return _show_directory(arguments)
     reply = request(arguments.agent, MEASURE_STORE, doing="measure the file store")
-    disk = DiskShares(reply.data, has_quorum=reply.stale_seconds is None, caveats=reply.meta.get("caveats"))
+    disk = DiskShares(reply.data, has_quorum=reply.has_quorum, caveats=reply.meta.get("caveats"))
     return Result(disk, usage_views.disk_usage, json=reply.raw_data)
 
 
@@ -77,5 +77,5 @@ def _show_directory(arguments: Arguments) -> Result[DirectoryListing]:
     directory = "." if arguments.directory == "./" else resolve_filename(arguments.agent, arguments.directory)
     with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         reply = request(arguments.agent, MEASURE_DIRECTORY.query(directory=directory), doing=doing)
-    listing = DirectoryListing(reply.data, has_quorum=reply.stale_seconds is None)
+    listing = DirectoryListing(reply.data, has_quorum=reply.has_quorum)
     return Result(listing, usage_views.directory_for_pipe, usage_views.directory_for_terminal, json=reply.raw_data)

@@ -45,7 +45,6 @@ def list_heads(arguments: Arguments) -> Result[HeadList]:
         heartbeat_timeout=meta["timeout"],
         standing=meta["standing"],
         problem=Message.from_steps(meta.get("problem_steps", ()), roster.problem or ""),
-        stale_seconds=reply.stale_seconds,
     )
     are_up = _are_up(listed.heads) and _are_up(listed.witnesses)
     status = degraded_if(listed.problem or not roster.has_quorum or not are_up)
@@ -71,7 +70,7 @@ def list_down(arguments: Arguments) -> Result[DownList]:
         down=arguments.display.sort_heads(reply.data, lambda down: down.uid),
         unknown=arguments.display.sort_heads(reply.meta["unknown"]),
         standing=reply.meta["standing"],
-        has_quorum=reply.stale_seconds is None,
+        has_quorum=reply.has_quorum,
     )
     status = degraded_if(listed.down or listed.unknown or not listed.has_quorum)
     return Result(listed, views.down_for_pipe, views.down_for_terminal, json=reply.raw_data, exit_status=status)

@@ -24,7 +24,6 @@ class HeadList(Struct, frozen=True, kw_only=True):
     standing: QuorumState
     problem: Message
     """Why this head is no longer a member. Empty if it is one."""
-    stale_seconds: float | None
 
 
 class DownList(Struct, frozen=True, kw_only=True):

@@ -97,8 +97,6 @@ def _describe_quorum(listed: HeadList) -> Iterator[Line]:
         yield capitalize(listed.problem)
     elif listed.standing is QuorumState.MINORITY:
         yield _NO_MAJORITY
-    if listed.stale_seconds is not None:
-        yield f"The list is {listed.stale_seconds:.0f} s old (stale): the database has no quorum, and is read-only."
 
 
 def record_for_pipe(record: Mapping[str, object]) -> Iterator[Block]:

@@ -18,7 +18,7 @@ from agent.ctl.display.errors import CliError, ExitStatus
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
 
 _LEVELS = ("error", "warning", "info", "debug")
-_JOURNAL_OPTIONS = ("since", "explain", "engine")
+_JOURNAL_OPTIONS = ("since", "until", "explain", "engine")
 _POLL_INTERVAL = 0.2
 """Seconds."""
 

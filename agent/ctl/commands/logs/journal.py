@@ -26,6 +26,8 @@ def show_logs(arguments: Arguments) -> None:
     is_for_heads = bool(arguments.head or arguments.all_heads)
     if arguments.dev_directory and is_for_heads:
         raise CliError("--head and --all-heads need the journal, and an agent with --dev has none", ExitStatus.USAGE)
+    if arguments.until and arguments.follow:
+        raise CliError("--until and --follow are mutually exclusive. Remove one", ExitStatus.USAGE)
     if arguments.dev_directory:
         show_dev_log(arguments, arguments.dev_directory, names)
         return
@@ -70,7 +72,7 @@ def _has_lines_about(unit: str) -> bool:
 
 def journalctl_command(arguments: Arguments, units: Sequence[str] = ()) -> list[str]:
     """Return the command line of journalctl. `units` are those that --unit means."""
-    command = ["journalctl", "--no-hostname", *range_options(arguments.lines, arguments.since)]
+    command = ["journalctl", "--no-hostname", *range_options(arguments.lines, arguments.since, arguments.until)]
     if not arguments.since:
         command.append("--no-pager")
     if arguments.follow:

@@ -18,6 +18,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
     parser.add_argument("--lines", "-n", metavar="N", help="how many, or all (default: 100, and all with --since)")
     add_since_option(parser)
+    parser.add_argument("--until", metavar="TIME", help="only lines up to this time, in the forms of --since")
     parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service, or those of a pattern")
     parser.add_argument("--request", metavar="ID", help="only lines of that request, by its X-Request-Id")
     parser.add_argument(

@@ -2,16 +2,18 @@
 
 import heapq
 import json
+import math
 import queue
 import re
 import subprocess
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cache, partial
+from itertools import takewhile
 from typing import NamedTuple
 
 from agent.base.text.head_names import name_heads
@@ -25,7 +27,7 @@ from agent.ctl.commands.shared.options import Arguments
 from agent.ctl.display.errors import CliError, ExitStatus
 from agent.ctl.display.formats import sanitize
 from agent.ctl.display.output import print_error
-from agent.log.journal_query import DEFAULT_LINES, is_line_count
+from agent.log.journal_query import DEFAULT_LINES, is_line_count, resolve_time, without_time_zone
 from agent.services.wire import READ_JOURNAL
 
 _DOING = "read the journal"
@@ -43,6 +45,11 @@ class _Line(NamedTuple):
     head: str
     fields: dict[str, str]
 
+    @property
+    def time(self) -> float:
+        """In seconds since 1970."""
+        return int(self.fields["__REALTIME_TIMESTAMP"]) / 1e6
+
 
 def show_through_agents(arguments: Arguments) -> bool:
     """Print the lines of the heads, merged by time. Returns whether all have answered.
@@ -52,7 +59,7 @@ def show_through_agents(arguments: Arguments) -> bool:
     readers = _Readers(arguments)
     past: Iterable[_Line] = heapq.merge(
         *(_in_threads(partial(readers.read_past, uid)) for uid in readers.uids),
-        key=lambda line: int(line.fields["__REALTIME_TIMESTAMP"]),
+        key=lambda line: line.time,
     )
     if readers.lines != "all" and is_line_count(readers.lines):  # Each head sends so many.
         past = deque(past, maxlen=int(readers.lines))
@@ -80,6 +87,8 @@ class _Readers:
         self._names = name_heads(self._roster.members)
         self._cursors: dict[str, str] = {}
         """The last line of each head."""
+        self._since = without_time_zone(arguments.since)
+        self._until = _parse_until(arguments.until)
         self._start = f"@{time.time():.6f}"
         self.uids = (
             sorted(self._roster.heads) if arguments.all_heads else [arguments.agent.head or self._roster.own_uid]
@@ -91,8 +100,11 @@ class _Readers:
     def read_past(self, uid: str) -> Iterator[_Line]:
         """Yield the lines that a head has now."""
         lines = "1" if self.lines == "0" else self.lines  # That line is not printed, but gives a cursor.
+        if self._arguments.until and is_line_count(lines):  # An agent counts from its newest line.
+            lines = "all"
         try:
-            yield from self._read(uid, lines, self._arguments.since, follow=False)
+            with closing(self._read(uid, lines, self._since, follow=False)) as past:
+                yield from takewhile(lambda line: line.time <= self._until, past)
         except CliError as err:
             if not self._arguments.all_heads or err.exit_status is ExitStatus.USAGE:
                 raise
@@ -140,7 +152,7 @@ class _Readers:
             explanation = _explain(line.fields) if arguments.explain else []
             print("\n".join([*format_entry(decode(line.fields, JournalEntry), name), *explanation]), flush=True)
 
-    def _read(self, uid: str, lines: str, since: str | None, *, follow: bool) -> Iterator[_Line]:
+    def _read(self, uid: str, lines: str, since: str | None, *, follow: bool) -> Generator[_Line]:
         """Ask again as long as lines come. An agent ends a stream that waits, as for a pager or a busier head."""
         while True:
             cursor = self._cursors.get(uid)
@@ -188,6 +200,13 @@ class _Readers:
         with suppress(CliError):
             return request_roster(self._own_agent).is_away(uid)
         return True
+
+
+def _parse_until(text: str | None) -> float:
+    seconds = resolve_time(text) if text else math.inf
+    if seconds is None:
+        raise CliError("--until must be a duration or a time, such as 1h, today or 2026-11-24", ExitStatus.USAGE)
+    return seconds
 
 
 def _may_pass(failure: CliError | None) -> bool:

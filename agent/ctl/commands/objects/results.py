@@ -50,9 +50,10 @@ class Rollout(Struct, frozen=True):
     """What --wait has waited for."""
 
     head_count: int | None
-    """The number of heads, all of which have the files. None if there is no file."""
+    """The number of heads, all of which have the files, but for the `skipped`. None if there is no file."""
     boot_sets: Sequence[SetHeads] = ()
     lacks_kernel: bool = False
+    skipped: Sequence[str] = ()
 
 
 class ChangeOutcome(Enum):

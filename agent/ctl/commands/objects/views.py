@@ -147,7 +147,8 @@ def finished_rollout(rollout: Rollout) -> Iterator[Block]:
     if rollout.head_count is None:
         yield "It has no file to wait for."
     else:
-        yield f"Its files are on {rollout.head_count} of {format_count(rollout.head_count, 'head')}."
+        holders = rollout.head_count - len(rollout.skipped)
+        yield f"Its files are on {holders} of {format_count(rollout.head_count, 'head')}."
     if rollout.lacks_kernel:
         yield "It has no kernel, so nodes get nothing from a boot directory. Set one with --kernel."
     for boot_set in rollout.boot_sets:

@@ -11,11 +11,8 @@ from agent.base.text.service_names import is_pattern
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.service_lookup import UnknownServiceError, get_services
 from agent.ctl.display.errors import CliError
-from agent.services.actions.patterns import OWN_UNITS, is_stopped
+from agent.services.actions.patterns import DISABLED_STATES, OWN_UNITS, is_stopped
 from agent.services.wire import Service, ServiceDetails
-
-_DISABLED_STATES = ("disabled", "indirect", "linked", "linked-runtime", "masked", "masked-runtime")
-"""The states of a unit file after `disable` or `mask`. A static unit cannot be disabled."""
 
 
 class HeadServices(Struct, frozen=True):
@@ -30,7 +27,7 @@ class HeadServices(Struct, frozen=True):
     named: Mapping[str, Service] = {}
     """The service of each name that is no pattern."""
     standbys: Sequence[str] = ()
-    """The services that a restart on all heads skips, because they are stopped and disabled."""
+    """The services that a restart on all heads skips, because they are not meant to run on this head now."""
 
     @property
     def names(self) -> list[str]:
@@ -74,15 +71,20 @@ class HeadServices(Struct, frozen=True):
         return words
 
 
-def _is_left_out(service: Service) -> bool:
+def _is_stopped(service: Service) -> bool:
     stop_requested = service.state in ("stopped", "idle", "skipped")
-    return service.unit in OWN_UNITS or is_stopped(service.active_state, service.type, stop_requested=stop_requested)
+    return is_stopped(service.active_state, service.type, stop_requested=stop_requested)
+
+
+def _is_left_out(service: Service) -> bool:
+    return service.unit in OWN_UNITS or _is_stopped(service)
 
 
 def _is_standby(details: ServiceDetails) -> bool:
     """Return whether a service does not run, and neither a boot nor a socket, timer or path is meant to start it."""
     service = details.service
-    if service.enabled not in _DISABLED_STATES or service.unit in OWN_UNITS:
+    is_unwanted = service.enabled == "static" and service.type != "oneshot" and not details.wanted
+    if not (service.enabled in DISABLED_STATES or (is_unwanted and _is_stopped(service))) or service.unit in OWN_UNITS:
         return False
     has_failed_trigger = service.state == "failed" and service.active_state == "inactive"
     has_crashed_in_use = (
@@ -93,7 +95,7 @@ def _is_standby(details: ServiceDetails) -> bool:
     return service.active_state in ("inactive", "failed", "deactivating") and not service.starting
 
 
-def find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
+def find_services(agent: AgentEndpoint, names: Sequence[str], *, is_in_maintenance: bool = False) -> HeadServices:
     """Look the names up on one head. Raises CliError if the state of a service is not known."""
     matches = {}
     unknown = {}
@@ -109,7 +111,8 @@ def find_services(agent: AgentEndpoint, names: Sequence[str]) -> HeadServices:
         matches[name] = [details.service.name for details in found]
         for details in found:
             service = details.service
-            if _is_standby(details) and service.name not in standbys:
+            is_skipped = _is_standby(details) or (is_in_maintenance and _is_stopped(service))
+            if is_skipped and service.name not in standbys:
                 standbys.append(service.name)
             before[service.name] = service
             if not is_pattern(name):

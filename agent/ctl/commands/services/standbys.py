@@ -1,4 +1,4 @@
-"""A restart on all heads skips a standby: a service that is stopped and disabled on a head.
+"""A restart on all heads skips a standby: a stopped service that is not meant to run on a head now.
 
 cw-headctl decides that, so it also holds for a head whose agent is older.
 """
@@ -12,6 +12,7 @@ from agent.base.text.advice import Message
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.commands.services.selection import HeadServices, find_services
+from agent.services.actions.patterns import DISABLED_STATES
 from agent.services.wire import (
     CHANGE_SERVICES,
     ActionResult,
@@ -33,10 +34,11 @@ class HeadAnswer(Struct, frozen=True):
 
 
 def restart_except_standbys(
-    agent: AgentEndpoint, names: Sequence[str], planned: HeadServices, doing: str
+    agent: AgentEndpoint, names: Sequence[str], planned: HeadServices, doing: str, *, is_in_maintenance: bool = False
 ) -> HeadAnswer:
     """Restart services on one head, except those that are standbys now or in the confirmed plan. Raises CliError."""
-    now = find_services(agent, names)  # A failover may have happened since the plan.
+    # A failover may have happened since the plan.
+    now = find_services(agent, names, is_in_maintenance=is_in_maintenance)
     standbys = [name for name in now.before if name in now.standbys or name in planned.standbys]
     services = structs.replace(now, standbys=standbys)
     results = []
@@ -57,7 +59,9 @@ def describe_standby(service: Service) -> str:
     """Say why a service is a standby, as words that follow `is`."""
     if service.enabled.startswith("masked"):
         return "masked"
-    return f"{'failed' if service.state == 'failed' else 'stopped'} and disabled"
+    if service.enabled in DISABLED_STATES:
+        return f"{'failed' if service.state == 'failed' else 'stopped'} and disabled"
+    return "stopped and static" if service.enabled == "static" else "stopped for the maintenance of its head"
 
 
 def _to_skipped_result(service: Service, reason: str) -> ServiceResult:
@@ -91,4 +95,4 @@ def find_unrestarted(heads: Iterable[tuple[HeadServices, Sequence[ServiceResult]
 def describe_unrestarted(names: Sequence[str]) -> Iterator[Message]:
     """Render the result of `find_unrestarted`."""
     for name in names:
-        yield Message(t"No head has restarted {name}. To start a disabled service, name it without --all-heads.")
+        yield Message(t"No head has restarted {name}. To start a stopped service, name it without --all-heads.")

@@ -50,7 +50,7 @@ def _request_invitation(agent: AgentEndpoint, lifespan: str) -> Invitation:
     (head,) = reply.data.values()
     if not head.url:
         raise CliError(f"cannot {_INVITE}: other heads cannot reach this one. Check [api] listen and url")
-    if reply.stale_seconds is not None:
+    if not reply.has_quorum:
         reason = "the database has no quorum, so no head can join"
         raise CliError(Message(t"cannot {_INVITE}: {reason}. To see which etcd members are down: {ctl('status')}"))
     made = request(agent, MAKE_TOKEN, TokenRequest(("HeadsJoin",), lifespan, "join"), doing=_INVITE).data

@@ -29,7 +29,7 @@ def _list_unused(agent: AgentEndpoint) -> Result[UnusedImages]:
     images = reply.data
     freed_bytes = reply.meta["bytes"] if images else 0
     prunable_bytes = reply.meta.get("prunable_bytes", freed_bytes) if images else 0
-    unused = UnusedImages(images, freed_bytes, prunable_bytes, has_quorum=reply.stale_seconds is None)
+    unused = UnusedImages(images, freed_bytes, prunable_bytes, has_quorum=reply.has_quorum)
     return Result(unused, views.unused_images, json=reply.raw_data)
 
 

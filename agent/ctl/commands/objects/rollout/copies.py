@@ -10,13 +10,13 @@ from agent.base.text.advice import Message, Text, ctl, head, operands
 from agent.copies.wire import LIST_HOLDERS, SHOW_JOB, SYNC, FileHolders, SyncRequest
 from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
+from agent.ctl.client.head_lookup import request_roster
 from agent.ctl.commands.objects.lookup import get_object
 from agent.ctl.commands.objects.records import IMAGE, ReceivedObject
-from agent.ctl.commands.objects.results import CopyCount
+from agent.ctl.commands.objects.results import CopyCount, Rollout
 from agent.ctl.commands.objects.rollout.polling import ANSWER_TIMEOUT, STALL_TIMEOUT, PollTimer
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.formats import format_count
-from agent.heads.wire import LIST_HEADS
 from agent.peers.head_status import HeadState
 
 _DOING = "ask which heads have the files"
@@ -38,6 +38,8 @@ class FetchObstacle(Struct, frozen=True):
 
     reason: Text
     is_final: bool = False
+    is_off: bool = False
+    """The head is in maintenance, and gets the file when it returns."""
 
 
 def count_copies(agent: AgentEndpoint, filenames: Mapping[str, str]) -> CopyCount:
@@ -51,15 +53,14 @@ def count_copies(agent: AgentEndpoint, filenames: Mapping[str, str]) -> CopyCoun
     return CopyCount({field: report.holders_of(filename) for field, filename in filenames.items()}, len(report.heads))
 
 
-def wait_for_copies(agent: AgentEndpoint, stored: ReceivedObject, stall_timeout: float = STALL_TIMEOUT) -> int | None:
-    """Wait until all heads have the files of an object, and those of its image.
+def wait_for_copies(agent: AgentEndpoint, stored: ReceivedObject, stall_timeout: float = STALL_TIMEOUT) -> Rollout:
+    """Wait until all heads have the files of an object, and those of its image. It skips heads that are off.
 
-    Returns the number of heads, or None if there is no file. Raises CliError when the heads that lack a file get no
-    further, or after `agent.timeout`.
+    Raises CliError when the heads that lack a file get no further, or after `agent.timeout`.
     """
     filenames = _list_needed_files(agent, stored)
     if not filenames:
-        return None
+        return Rollout(None)
     watch = _HeadWatch(agent)
     last_poll = time.monotonic()
     timer = PollTimer(last_poll, agent.timeout)
@@ -67,8 +68,9 @@ def wait_for_copies(agent: AgentEndpoint, stored: ReceivedObject, stall_timeout:
     while True:
         report = _request_holders(agent)
         lacking = watch.find_lacking(report, filenames)
-        if not lacking:
-            return len(report.heads)
+        are_off = all(obstacle and obstacle.is_off for obstacle in lacking.values())
+        if not lacking or (are_off and len(lacking) < len(report.heads)):
+            return Rollout(len(report.heads), skipped=list(lacking))
         now = time.monotonic()
         blocked = {uid: obstacle for uid, obstacle in lacking.items() if obstacle}
         for uid in blocked:
@@ -126,8 +128,9 @@ class _HeadWatch:
     def _find_obstacle(self, uid: str, files: list[FileHolders], silence: str | None) -> FetchObstacle | None:
         """Return what keeps a head from getting these files. None while it works on them."""
         if silence:
-            heads = request(self._agent, LIST_HEADS, doing=_DOING, timeout=ANSWER_TIMEOUT).data
-            return FetchObstacle(silence, is_final=uid in heads and heads[uid].state == HeadState.DOWN)
+            roster = request_roster(self._agent, _DOING, ANSWER_TIMEOUT)
+            is_off = uid in roster.list_off()
+            return FetchObstacle(silence, is_off or roster.heads.get(uid, {}).get("state") == HeadState.DOWN, is_off)
         if damaged := [file.filename for file in files if uid in file.damaged]:
             repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
             return FetchObstacle(

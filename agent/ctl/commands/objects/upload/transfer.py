@@ -12,7 +12,7 @@ from agent.base.api.endpoint import Endpoint
 from agent.base.api.wire import PRIVATE_HEADER
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.ctl.client.api import ApiResponse
-from agent.ctl.client.connection import AgentEndpoint, begin_request, send_request
+from agent.ctl.client.connection import AgentEndpoint, begin_request, get_response, send_request
 from agent.ctl.client.failures import DOCTOR_HINT, connection_error, parse_envelope
 from agent.ctl.commands.objects.upload.input_file import InputFile
 from agent.ctl.display.errors import CliError, ExitStatus
@@ -71,7 +71,7 @@ def _send_body[Data, Meta](
             raise connection_error(err, agent, doing) from None
         try:
             _send_if_invited(connection.sock, pieces)
-            response = connection.getresponse()
+            response = get_response(connection, agent)
             text = response.read()
         except TimeoutError as err:
             raise connection_error(err, agent, doing) from None
