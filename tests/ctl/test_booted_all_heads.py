@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 from contextlib import contextmanager
+from urllib.parse import quote
 
 import pytest
 
@@ -61,6 +62,9 @@ def test_the_lines_of_all_heads_are_merged_by_time(site):
 
     assert [line["NAME"] for line in lines] == [f"merged{number}" for number in range(4)]
     assert [(line["head"], line["head_name"]) for line in lines] == [(head.uid, head.name) for head in order]
+    until = ("--audit", "--json", "--until", f"@{int(lines[2]['__REALTIME_TIMESTAMP']) / 1e6}")
+    assert read_json(ctl(one, "logs", "--all-heads", *until, "-n", "2")) == lines[1:3]
+    assert [line["NAME"] for line in read_json(two.run("cw-headctl", "logs", *until, "-n", "1"))] == ["merged0"]
     text = ctl(one, "logs", "--all-heads", "--since", "1h").stdout
     assert re.search(r"(?m)^\w+ \d+ [\d:]+ head3 clusterware-head-agent\[\d+\]: Change applied: .* merged2$", text)
     assert "head2 systemd[1]: Started" in text
@@ -84,6 +88,19 @@ def test_another_head_selects_the_lines_that_its_own_command_does(site, options)
         return local and list_cursors(ctl(one, "logs", "--head", "head2", "--json", *options)) == local
 
     wait_for(is_same, "the same lines")
+
+
+def test_a_cursor_whose_line_is_gone_loses_no_other_line(site):
+    one = site.heads[0]
+    for name in ("first", "second"):
+        add_repo(one, name)
+    first, second = (line["__CURSOR"] for line in read_json(ctl(one, "logs", "--audit", "--json", "-n", "2")))
+    gone = re.sub(r";([mt])=(\w+)", lambda time: f";{time[1]}={int(time[2], 16) + 1:x}", first[first.index(";b=") :])
+
+    for cursor in (first, gone.lstrip(";")):
+        url = f"http://head/head/services/journal?agent=1&audit=1&lines=all&cursor={quote(cursor)}"
+        events = one.run("curl", "-sS", "--unix-socket", "/run/clusterware-head-agent.sock", url).stdout
+        assert re.findall(r'"__CURSOR": ?"([^"]+)"', events) == [second]
 
 
 def test_an_operator_needs_no_access_to_the_journal_and_gets_no_secret(site):

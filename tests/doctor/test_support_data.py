@@ -83,3 +83,10 @@ def test_the_name_of_a_misspelt_setting_is_no_secret() -> None:
     line = "slurmctld: error: _parse_next_key: Parsing error at unrecognized key: SchedulerTyp\n"
     assert redact_secrets(line) == line
     assert redact_secrets("unrecognized key: a81f09c2d77e") == "unrecognized key: ***"
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("piece", ["-", "a.", "a://", "--a", " ", "#", "?a", "key", 'key="', "eyJ", "bearer"])
+def test_a_long_line_is_read_in_one_pass(piece):
+    """A pattern that reads it again from each start would need hours, and so meet the time limit of a test."""
+    assert redact_secrets(piece * 100_000 + "? password=hunter2").endswith("***")

@@ -5,9 +5,10 @@ import pytest
 from agent.config import ServicesConfig
 from agent.doctor.finding import Level
 from agent.services.findings import find_own_patterns, to_finding, warn_of_check_without_service
+from agent.services.state.advice import advise_trigger
 from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, Permission, ServiceFacts
-from agent.systemd.units import Unit
+from agent.systemd.units import Trigger, Unit
 
 
 def find(name, health, **facts):
@@ -63,3 +64,14 @@ def test_default_patterns_are_not_checked_when_the_operator_adds_one():
     assert find_own_patterns(defaults) == []
     assert find_own_patterns((*defaults, "slurmctld")) == ["slurmctld"]
     assert find_own_patterns(("httpd.service", "slurmctld")) == ["httpd.service", "slurmctld"]
+
+
+def test_a_stray_signal_is_named():
+    ended = Unit("a.service", file_state="enabled", result="success", main_exit="signal HUP")
+    (problem,) = assess(ServiceFacts(ended, has_run=True)).problems
+    assert "signal HUP" in to_finding("a", problem).detail
+
+
+def test_the_advice_for_a_deleted_timer_makes_systemd_forget_it():
+    advice = advise_trigger(Trigger("a.timer", ("a.service",), "not-found", "failed"), None)
+    assert str(advice.commands[0]) == "systemctl reset-failed a.timer"

@@ -499,3 +499,33 @@ async def test_services_that_uphold_each_other_do_not_block_their_stop(machine):
     machine.systemd.reload()
     async with machine.agent():
         await wait_for((await machine.ask("stop", ONE, TWO)).done)
+
+
+@pytest.mark.parametrize(("action", "first"), [("start", ONE), ("stop", TWO), ("restart", TWO)])
+async def test_jobs_are_queued_in_the_order_of_the_units(machine, action, first):
+    queued = []
+
+    class LateManager(WatchedManager):
+        async def run_job(self, verb, unit, timeout, **options):
+            for _ in range(30 if unit == first else 0):
+                await self.system_state()
+            queued.append(unit)
+            return await super().run_job(verb, unit, timeout, **options)
+
+    machine.systemd.install(TWO, Spec(after=ONE), "enabled")
+    machine.systemd.reload()
+    for name in (ONE, TWO) if action == "start" else ():
+        await machine.systemd.ended(machine.systemd.stop(name))
+    machine.manager = LateManager(DISKS, machine.bus.address)
+    async with machine.agent():
+        await (await machine.ask(action, ONE, TWO))
+    assert (queued[0], len(queued)) == (first, 2)
+
+
+async def test_a_stop_by_pattern_says_how_to_start_what_a_pattern_would_not(machine):
+    machine.systemd.install(TWO, Spec(), "disabled")
+    machine.systemd.reload()
+    async with machine.agent():
+        one, two = await (await machine.ask("stop", "clusterware-*"))
+    assert one.actions[0].detail is None
+    assert "cw-headctl services start clusterware-two" in two.actions[0].detail

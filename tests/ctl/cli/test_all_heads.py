@@ -215,3 +215,18 @@ def test_a_terminal_sorts_the_heads_by_name_and_a_pipe_by_uid(tmp_path, words):
             session.wait()
     assert list(dict.fromkeys(re.findall(r"rack\d+", session.output))) == ["rack1", "rack2", "rack10"]
     assert list(dict.fromkeys(re.findall(r"rack\d+", piped))) == ["rack10", "rack1", "rack2"]
+
+
+@pytest.mark.parametrize(
+    ("state", "words", "status"),
+    [("maintenance", "files rm --yes", 0), ("down", "files rm --yes", 3), ("maintenance", "files unused", 3)],
+)
+def test_only_a_cleanup_skips_a_head_that_is_off_in_maintenance(tmp_path, state, words, status):
+    def list_files(request):
+        return refused(503, "it cannot be reached", "unreachable") if request.head == THREE else files([])
+
+    answers = dict.fromkeys(("DELETE /head/files/unused?dry_run=1", "GET /head/files/unused"), list_files)
+    answers["GET /heads"] = heads_answer(THREE_HEADS | {THREE: THREE_HEADS[THREE] | {"state": state}})
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--all-heads", *words.split())
+    assert (done.returncode, f"Skipped head {THREE}" in done.stderr) == (status, not status)

@@ -6,7 +6,7 @@ import pytest
 
 from agent.ctl.cli.parser import parse_arguments
 from agent.ctl.commands.logs.journal import journalctl_command
-from agent.log.journal_query import is_start_time
+from agent.log.journal_query import is_start_time, without_time_zone
 from tests.support.ctl.running import TWO, ctl
 from tests.support.ctl.scripted_agent import scripted
 
@@ -26,6 +26,7 @@ def command(*words: str, units: tuple[str, ...] = ()) -> str:
         ("--since 1h30min -n 5", "--lines=5 --since=-5400s"),
         ("--since 2026-11-24T10:00:00.5Z", "--since=@1795514400.5"),
         ("--since 2026-11-24T11:00+01:00", "--since=@1795514400.0"),
+        ("--since 2h --until 1h", "--since=-7200s --until=-3600s"),
         ("--since -2h --since -1h", "--since=-1h"),
         ("-p warning -x --json", "--lines=100 --no-pager --priority=warning --catalog --output=json --quiet --all"),
     ],
@@ -56,6 +57,12 @@ def test_another_head_gets_the_start_only_if_there_is_one(tmp_path: Path, words:
     with scripted(tmp_path, {}) as agent:
         ctl(agent.socket, "--head", TWO, "services", "logs", "dns", *words)
     assert agent.routes == [f"GET /head/services/journal?services=dns&{query}"]
+
+
+@pytest.mark.programs("systemd-analyze")
+def test_a_start_is_in_the_time_zone_of_the_command(monkeypatch):
+    monkeypatch.setenv("TZ", "JST-9")
+    assert without_time_zone("2026-11-24 19:00") == "@1795514400.000000"
 
 
 def test_logs_trusts_only_lines_of_the_agent_systemd_and_root() -> None:

@@ -36,7 +36,9 @@ def _describe_case(case: Case) -> Iterator[str]:
     forms_by_requests = defaultdict(list)
     forms_by_output = defaultdict(list)
     for form in FORMS:
-        run, requests = _replay_case(case, form)
+        run, requests = replay_case(case, form)
+        unknown = {request.name for request in requests} - {answer.request for answer in case.answers}
+        assert not unknown, f"`{case.command}` ({form}) sends requests that are not recorded: {unknown}"
         forms_by_requests[(*_describe_requests(case, requests), *run.programs)].append(form)
         forms_by_output[run.status, tuple(_describe_output(case, run))].append(form)
     for (status, lines), forms in forms_by_output.items():
@@ -49,7 +51,7 @@ def _describe_case(case: Case) -> Iterator[str]:
     yield ""
 
 
-def _replay_case(case: Case, form: str) -> tuple[Run, list[Request]]:
+def replay_case(case: Case, form: str) -> tuple[Run, list[Request]]:
     """Requests with the same name get their answers in the recorded order. The last answer repeats."""
     requests = []
     answers = defaultdict(list)
@@ -63,8 +65,6 @@ def _replay_case(case: Case, form: str) -> tuple[Run, list[Request]]:
 
     with fixed_clock(case.time):
         run = run_case(case, form, respond)
-    unknown = {request.name for request in requests} - answers.keys()
-    assert not unknown, f"`{case.command}` ({form}) sends requests that are not recorded: {unknown}"
     return run, requests
 
 

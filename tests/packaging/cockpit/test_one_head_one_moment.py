@@ -159,6 +159,46 @@ def test_without_its_agent_the_page_knows_nothing_and_has_no_button(page, head, 
     assert in_store(head, "rescue.iso").exists()
 
 
+def test_without_a_quorum_old_records_say_so_and_no_button_writes(page, cluster):
+    notes = page.locator("[data-records]", has_text="head1 has no quorum")
+    checkbox(page, "rescue.iso").check()
+    for other in cluster.heads[1:]:
+        other.freeze()
+    try:
+        expect(notes).to_have_count(4)
+        expect(button(page, "Move 1 file to the trash")).to_be_disabled()
+        expect(button(page, "Rescan the store")).to_be_enabled()
+        button(page, "Move 1 file to the trash").dispatch_event("click")
+        take_picture(page, "no-quorum")
+        expect(dialog(page)).to_have_count(0)
+    finally:
+        for other in cluster.heads[1:]:
+            other.thaw()
+    expect(notes).to_have_count(0)
+    expect(verdict(page)).to_have_text("Everything is well")
+
+
+def test_an_ended_session_is_not_blamed_on_the_agent(page, head):
+    head.run("systemctl", "stop", "cockpit.service")
+    expect(page.get_by_role("status")).to_contain_text("The session of Cockpit has ended")
+    expect(page.locator("main")).to_be_hidden()
+
+
+@pytest.mark.rare
+def test_the_page_shows_a_maintenance_and_no_control_character(page, head):
+    uid = head.api("POST", "/images", {"name": "plain", "content": {"filename": "a\u202egpj.img"}}).data
+    head.run("cw-headctl", "heads", "maintenance", "head3", "--for", "1h")
+    try:
+        expect(row(page, "heads", "head3")).to_contain_text("maintenance until")
+        expect(row(page, "heads", "head2")).to_contain_text("2 of 2")
+        expect(page.locator("#images tr:has(td)").first).to_contain_text("plain")
+        expect(page.locator("#findings")).to_contain_text("gpj.img")
+        expect(page.locator("main")).not_to_contain_text("\u202e")
+    finally:
+        head.run("cw-headctl", "heads", "maintenance", "head3", "--end")
+        head.api("DELETE", f"/image/{uid}")
+
+
 @pytest.mark.rare
 @pytest.mark.parametrize("outage", ["stopped", "frozen"])
 def test_a_head_that_does_not_answer_is_not_known(page, cluster, outage):

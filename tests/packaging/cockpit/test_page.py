@@ -31,7 +31,7 @@ from tests.support.heads.head import UNIT
 
 pytestmark = [pytest.mark.release, pytest.mark.usefixtures("clean_stores")]
 
-USES = ("booted", "unused images", "unused files", "kept", "trash", "outside the store", "free")
+USES = ("booted", "unused images", "unused files", "files of the site", "kept", "trash", "outside the store", "free")
 
 
 def format_message(page, text, steps, head="", names=()):

@@ -126,6 +126,25 @@ def test_a_restart_by_pattern_starts_no_stopped_service(status: str, unit: Unit,
     assert (A in request.units, A in request.left_out) == (is_selected, not is_selected)
 
 
+@pytest.mark.parametrize(
+    ("status", "fields", "is_selected"),
+    [
+        ("start", {"file_state": "enabled"}, True),
+        ("start", {"file_state": "disabled"}, False),
+        ("stop,start", {"file_state": "disabled"}, False),
+        ("stop,start", {"file_state": "disabled", "active_state": "active"}, True),
+        ("enable,start", {"file_state": "disabled"}, True),
+        ("start", {"file_state": "static", "type": "simple"}, True),
+        ("start", {"file_state": "static", "type": "oneshot"}, False),
+        ("stop", {"file_state": "static", "type": "oneshot"}, True),
+    ],
+)
+def test_a_start_by_pattern_starts_no_standby_and_no_cleanup(status, fields, is_selected):
+    request = parse_request({"status": status, "services": ["*-a"]}, NAMES, lambda _: Unit(A, **fields))
+    assert (A in request.units, A in request.left_out) == (is_selected, not is_selected)
+    assert A in parse_request({"status": status, "services": [A]}, NAMES, lambda _: Unit(A, **fields)).units
+
+
 @pytest.mark.parametrize("services", [["*-a", "clusterware-a"], ["clusterware-a", "*-a"]])
 def test_a_name_selects_what_a_pattern_leaves_out(services: list[str]) -> None:
     assert read("restart", services) == ActionRequest((ServiceAction.RESTART,), (A,))

@@ -28,3 +28,16 @@ def test_every_form_of_a_message_is_printed_as_text(message: Any, printed: list[
     lines = format_entry(decode(parse_entry(json.dumps(entry).encode()), JournalEntry))
     start = lines[0].index("dhcpd[7]: ") + len("dhcpd[7]: ")
     assert [line[start:] for line in lines] == printed
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_masked"),
+    [
+        ({"_SYSTEMD_UNIT": "clusterware-head-agent.service", "_TRANSPORT": "journal"}, False),
+        ({"_SYSTEMD_UNIT": "clusterware-head-agent.service", "_TRANSPORT": "stdout"}, True),
+        ({"_SYSTEMD_UNIT": "dhcpd.service", "_TRANSPORT": "journal"}, True),
+    ],
+)
+def test_only_the_lines_of_the_agents_log_are_not_masked_again(fields, is_masked):
+    entry = parse_entry(json.dumps({"MESSAGE": "changed image turnkey: description", **fields}).encode())
+    assert ("***" in entry["MESSAGE"]) is is_masked

@@ -214,6 +214,13 @@ async def test_a_stale_response_has_its_age(tmp_path: Path) -> None:
         assert b"X-Stale: 12\r\n" in output
         output = await raw(second.unix, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
         assert b"X-Stale: 12\r\n" in output
+        output = await raw(second.unix, b"POST /no/such/path HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+        assert b"X-Stale: 12\r\n" in output
+        output = await raw(
+            second.unix,
+            f"GET /test/known-head HTTP/1.1\r\nHost: h\r\nX-Head: {first.uid}\r\nConnection: close\r\n\r\n".encode(),
+        )
+        assert (b" 200 " in output, b"X-Stale" in output) == (True, False)
         records.staleness = None
         answer = await first.agent.peers.request(second.uid, "GET", "/test/known-head")
         assert "X-Stale" not in answer.headers

@@ -128,3 +128,36 @@ def test_a_head_that_verifies_a_set_is_not_said_to_serve_another_one():
         f"Head {ONE} is waiting for the files of node: its image is not verified yet.",
         f"Head {TWO} does not serve the current version of node: it is down.",
     ]
+
+
+def boot_set_behind(*in_force):
+    behind = {TWO: "it does not answer"}
+    return ok([SetHeads("b" * 32, "node", "url", is_refused=False, in_force=in_force, behind=behind, awaiting=[])])
+
+
+def test_wait_skips_a_head_that_is_off_in_maintenance(tmp_path):
+    with scripted(tmp_path, cluster("unknown", head_state="maintenance")) as agent:
+        done = ctl(agent.socket, "images", "set", "a", "--wait")
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "Its files are on 1 of 2 heads.")
+    assert f"Skipped head {TWO}" in done.stderr
+
+
+@pytest.mark.parametrize(("heard_by", "more"), [({ONE: 1.0}, {}), ({}, {"stale": 9})], ids=["running", "no quorum"])
+def test_wait_skips_no_head_that_may_still_run(tmp_path, heard_by, more):
+    status, heads = heads_answer({ONE: head(ONE, "a"), TWO: head(TWO, "b", state="maintenance", heard_by=heard_by)})
+    answers = cluster("unknown") | {"GET /heads": (status, heads | more)}
+    with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match="only on 1 of 2 heads"):
+        wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), stall_timeout=0.05)
+
+
+@pytest.mark.parametrize(
+    ("head_state", "in_force", "status"), [("maintenance", [ONE], 0), ("maintenance", [], 1), ("down", [ONE], 1)]
+)
+def test_wait_needs_a_head_that_serves_the_set(tmp_path, head_state, in_force, status):
+    fields = {"uid": "b" * 32, "name": "node", "kernel": {"filename": "f"}}
+    answers = cluster("present", head_state=head_state) | {
+        "GET /bootconfig/node": ok({fields["uid"]: fields}),
+        "GET /bootconfigs/sets": boot_set_behind(*in_force),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert ctl(agent.socket, "bootconfigs", "set", "node", "--wait").returncode == status

@@ -505,7 +505,7 @@ def test_a_standby_is_skipped_and_named_in_the_plan_and_the_result(
 
 @pytest.mark.parametrize("where", ON_ALL_HEADS)
 def test_the_plan_warns_that_a_static_service_will_be_started(cluster: Cluster, where: list[str]) -> None:
-    cluster.before[TWO] = ok(details(**STOPPED_UNIT, file_state="static"))
+    cluster.before[TWO] = ok(details(**STOPPED_UNIT, file_state="static") | {"wanted": True})
     (line,) = [line for line in restart_with(cluster, "dns", *where).stderr.splitlines() if "will start it" in line]
     assert "rack-b" in line
 
@@ -517,6 +517,14 @@ def test_the_json_has_a_skipped_standby(cluster: Cluster, where: list[str]) -> N
     (row,) = entry["data"]
     assert (entry["ok"], entry["changed"], row["left_out"]) == (True, False, True)
     assert row["actions"][0]["result"] == "skipped"
+
+
+@pytest.mark.parametrize(("fields", "restarted"), [(STOPPED_UNIT, [ONE, THREE]), ({}, [ONE, TWO, THREE])])
+def test_a_stopped_service_stays_so_on_a_head_in_maintenance(cluster, fields, restarted):
+    cluster.heads[TWO] |= {"state": "maintenance"}
+    cluster.before[TWO] = ok(details(**fields))
+    assert restart_with(cluster, "dns", "--yes", "--all-heads").returncode == ExitStatus.OK
+    assert cluster.restarted == restarted
 
 
 @pytest.mark.parametrize("where", [[], ["--head", TWO]])
@@ -539,7 +547,9 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
         (details(**FAILED_UNIT, file_state="disabled") | {"wanted": True}, False),
         (details(file_state="disabled"), False),
         (details(**STOPPED_UNIT), False),
-        (details(**STOPPED_UNIT, file_state="static"), False),
+        (details(**STOPPED_UNIT, file_state="static"), True),
+        (details(**STOPPED_UNIT, file_state="static") | {"wanted": True}, False),
+        (details(**STOPPED_UNIT, file_state="static") | {"triggers": ["dns.timer"]}, False),
         (details(**STOPPED_UNIT, file_state="disabled", job_id=1), False),
         (details(**STOPPED_UNIT, file_state="disabled", name=ETCD_UNIT), False),
         (details(**STOPPED_UNIT, file_state="disabled") | {"triggers": ["dns.socket"]}, False),
@@ -547,7 +557,7 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
     ],
     ids=[
         *("failed", "linked", "masked", "init script", "stopping", "indirect", "stopped in a target", "crashed"),
-        *("running", "enabled", "static", "starting", "own etcd", "socket", "failed socket"),
+        *("running", "enabled", "static", "wanted", "timer", "starting", "own etcd", "socket", "failed socket"),
     ],
 )
 def test_a_standby_is_disabled_and_does_not_run(cluster: Cluster, shown: dict[str, Any], *, is_skipped: bool) -> None:
