@@ -12,11 +12,20 @@ from msgspec.structs import replace
 
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.base.text.advice import Message, ctl
+from agent.base.text.formatting import join_some
 from agent.base.text.forms import normalize_uid
 from agent.database.load_order import group_boot_sets, order_by_names
 from agent.database.object_changes import compare_objects
-from agent.database.sent_records import MAX_OBJECT_BYTES, OBJECT_TOO_LARGE, SentRecord, SentRecords
+from agent.database.sent_records import (
+    MAX_OBJECT_BYTES,
+    OBJECT_TOO_LARGE,
+    SentRecord,
+    SentRecords,
+    check_depth,
+    refuse_recursion,
+)
 from agent.database.wire import FORMAT, LoadPlan, SavedRecord
+from agent.files.objects.filename_fields import parse_mtime
 from agent.files.objects.links import Target, pin_links
 from agent.images.history.stored_form import history_uid
 from agent.images.history.values import list_changed
@@ -24,15 +33,17 @@ from agent.images.references.use_marks import build_change_traces
 from agent.images.rollback.points import point_uid
 from agent.images.rollback.timeline import Timeline, build_first_version
 from agent.images.validation.change_warnings import RelatedObjects, warn_about_change
+from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.change_checks import check_objects_size, object_size
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
-from agent.records.record_schema import RecordSchema, summarize_faults
+from agent.records.record_schema import Body, RecordSchema, summarize_faults
 from agent.records.record_store import ABSENT, Put, pack_into_commits
 
 VERSION = 1
 
 _MAX_ERRORS = 1000
+_MAX_NAMED_FILES = 50
 
 Schemas = Mapping[Kind, RecordSchema]
 Objects = Mapping[tuple[Kind, str], Record]
@@ -86,7 +97,8 @@ def plan_load(
             code="format",
         )
     before = {(record.kind, record.uid): record for record in present}
-    wanted = _read_load(saved.records, before, schemas)
+    with refuse_recursion():
+        wanted = _read_load(saved.records, before, schemas)
     after = before | wanted
     comparison = compare_objects(present, wanted.values())
     puts, releases = [], dict[str, Put]()
@@ -116,6 +128,30 @@ def plan_load(
     for together in group_boot_sets(line, before):
         groups.append([one for put in together for one in (put, *versions.pop((put.kind, put.uid), ()))])
     return plan, [*pack_into_commits(groups), *rings, *pack_into_commits(versions.values())], changes
+
+
+def check_no_newer_files(changes: Sequence[Change]) -> None:
+    """Raise Conflict if an object would get an older file, or none: somebody may have uploaded one since the save."""
+    newer = [
+        f"the {field} of {new.kind} {new.name}"
+        for old, new in changes
+        for field in FILE_FIELDS
+        if old and _is_newer(old.body.get(field), new.body.get(field))
+    ]
+    if newer:
+        reason = Message(
+            t"cannot load the records: they have an older file, or none, for {join_some(newer, _MAX_NAMED_FILES)}. "
+            t"Nothing was changed. If that is what you want, add --force (HTTP: ?force=1). To keep the present files, "
+            t"edit a new copy: {ctl('database', 'save', 'FILE', root=True)}"
+        )
+        raise Conflict(reason, code="older-file")
+
+
+def _is_newer(present: Body | None, loaded: Body | None) -> bool:
+    if not present or not loaded:
+        return bool(present)
+    has, gets = parse_mtime(present.get("mtime")), parse_mtime(loaded.get("mtime"))
+    return present.get("filename") != loaded.get("filename") and bool(has and gets and has > gets)
 
 
 def _build_versions(
@@ -221,6 +257,7 @@ def _read_object(saved: SavedRecord, before: Objects, schema: RecordSchema) -> _
     """Validate an object as the API does. Unknown fields stay, because a newer agent may have written them."""
     if (old := before.get((schema.kind, saved.uid))) and old.body == saved.body:
         return _EncodedObject.of(old)
+    check_depth(saved.body)
     known = {name: value for name, value in saved.body.items() if name in schema.fields}
     try:
         uid, fields = schema.read_new({**known, "uid": saved.uid})

@@ -12,7 +12,7 @@ from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.text.advice import Message
 from agent.base.text.formatting import rfc3339
 from agent.database.backups import BackupManager
-from agent.database.load_plan import VERSION, Change, Schemas, measure_objects, plan_load
+from agent.database.load_plan import VERSION, Change, Schemas, check_no_newer_files, measure_objects, plan_load
 from agent.database.object_changes import read_objects
 from agent.database.sent_records import SentLoad, SentRecords, decode_load
 from agent.database.wire import FORMAT, LoadPlan, LoadResult, SavedRecord, SavedRecords
@@ -69,18 +69,18 @@ class RecordTransfer:
         stored_size = await asyncio.to_thread(measure_objects, await read_objects(self._store))
         return await asyncio.to_thread(decode_load, raw, stored_size)
 
-    async def plan(self, saved: SentRecords) -> LoadPlan:
-        """Return what `load` would do. Raises InvalidValue and ContentTooLarge."""
-        return (await self._plan(saved))[0]
+    async def plan(self, saved: SentRecords, *, force: bool = False) -> LoadPlan:
+        """Return what `load` would do. Raises InvalidValue, ContentTooLarge and Conflict (`older-file`)."""
+        return (await self._plan(saved, force=force))[0]
 
-    async def load(self, saved: SentRecords, expected: str | None = None) -> LoadResult:
+    async def load(self, saved: SentRecords, expected: str | None = None, *, force: bool = False) -> LoadResult:
         """Add and change objects, after a backup. With `expected`, only if that is still the plan's digest.
 
-        Raises InvalidValue, ContentTooLarge and Conflict (`busy`, `plan-changed`); then nothing has changed. A large
+        Raises what `plan` does, and Conflict (`busy`, `plan-changed`); then nothing has changed. A large
         load takes several commits. If one of them fails, the same load again writes the rest.
         """
         async with self._backups.exclusive("load records"):
-            plan, commits = await self._plan(saved)
+            plan, commits = await self._plan(saved, force=force)
             if expected is not None and expected != plan.plan:
                 reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
                 raise Conflict(reason, code="plan-changed", data=plan)
@@ -99,12 +99,14 @@ class RecordTransfer:
                     log.info("Records loaded", records=written, backup=backup.name)
             return LoadResult(plan, written, backup)
 
-    async def _plan(self, saved: SentRecords) -> tuple[LoadPlan, list[list[Put]]]:
+    async def _plan(self, saved: SentRecords, *, force: bool) -> tuple[LoadPlan, list[list[Put]]]:
         present = await read_objects(self._store)
         marks = await self._store.list_records(Kind.RELEASE)
         plan, commits, changes = await asyncio.to_thread(
             plan_load, saved, present, self._schemas, self._clock.now(), self._boot_url(), marks, name_author()
         )
+        if not force:
+            await asyncio.to_thread(check_no_newer_files, changes)
         return replace(plan, warnings=[*plan.warnings, *await self._warn_about_files(changes)]), commits
 
     async def _warn_about_files(self, changes: Sequence[Change]) -> list[str]:

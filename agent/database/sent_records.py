@@ -1,9 +1,13 @@
 """The body of a load. A record's `body` has no type, so it stays JSON until the plan validates that record."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
 import msgspec
 from msgspec import Raw, Struct
 
-from agent.base.errors import ContentTooLarge, FieldError, InvalidValue
+from agent.base.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue
 from agent.base.text.formatting import format_bytes
 from agent.database.wire import LoadRequest, SavedRecord, SavedRecords
 from agent.records.change_checks import MAX_OBJECTS_SIZE, OBJECT_OVERHEAD
@@ -12,6 +16,9 @@ from agent.web.request.json_bodies import count_punctuation, decode_body, explai
 MAX_OBJECT_BYTES = 2**20
 """etcd accepts 1.5 MiB in one request."""
 OBJECT_TOO_LARGE = f"is larger than {format_bytes(MAX_OBJECT_BYTES)}"
+MAX_DEPTH = 64
+"""Levels of objects and arrays in a record. How many a parser can read depends on its Python and its stack."""
+_TOO_DEEP = f"is nested more than {MAX_DEPTH} levels deep"
 
 
 class _Named(Struct):
@@ -58,7 +65,30 @@ def decode_load(raw: bytes, stored_size: int = 0) -> SentLoad:
 
     `stored_size` is that of the present objects. If they are above the limit, a document that shrinks them is too.
     """
-    return decode_body(raw, SentLoad, lambda load: _check_bodies(load, max(stored_size, MAX_OBJECTS_SIZE)))
+    with refuse_recursion():
+        return decode_body(raw, SentLoad, lambda load: _check_bodies(load, max(stored_size, MAX_OBJECTS_SIZE)))
+
+
+def check_depth(body: dict[str, Any]) -> None:
+    """Raise InvalidValue if the body of a record is nested too deeply."""
+    level: list[Any] = [body]
+    for _ in range(MAX_DEPTH):
+        members = (member for one in level for member in (one.values() if isinstance(one, dict) else one))
+        if not (level := [member for member in members if isinstance(member, dict | list)]):
+            return
+    raise InvalidValue(_TOO_DEEP, fields=[FieldError("body", _TOO_DEEP)])
+
+
+@contextmanager
+def refuse_recursion() -> Iterator[None]:
+    """Raise InvalidValue for a record that is too deep even to reach `check_depth`."""
+    try:
+        yield
+    except (RecursionError, BadRequest) as err:
+        if not isinstance(err.__cause__ or err, RecursionError):
+            raise
+        fault = FieldError("records", f"one {_TOO_DEEP}")
+        raise InvalidValue(f"cannot load the records: {fault}. Nothing was changed", fields=[fault]) from None
 
 
 def _check_bodies(load: SentLoad, max_size: int) -> None:

@@ -12,7 +12,7 @@ from agent.config.description import Setting
 from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.log.journal_query import journalctl_environment
-from agent.log.sanitize import PRIVATE_KEY
+from agent.log.sanitize import PRIVATE_KEY, mask_queries
 
 _MAX_JOURNAL_BYTES = 2 * 2**20
 """The newest lines are kept."""
@@ -43,7 +43,7 @@ _SECRETS = (
     r"()\beyJ[\w.=-]{8,}",
     # The user and the password in a URL. Without them, the second half skips the URL, so that it is read only once.
     r"""(://)[^\s"'<>]*(?=@)|://[^\s"'<>]*""",
-    # Every value in the query of a URL.
+    # Every value in a query, even a flag, and even without the start of its URL.
     r"""([?&][\w.-]+=)[^\s&"']+""",
     # A line of a configuration file, to its end. The path of a file is no secret.
     rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}{_SEPARATOR})(?!/)\S.*",
@@ -52,6 +52,8 @@ _SECRETS = (
     rf"((?<![\w-])(?=[\w-]*?--)[\w-]*{_SECRET_NAME}\s+)(?!/){_SECRET_VALUE}",
 )
 """The first group of each pattern is kept. None may read a part of a line again from each of many starts."""
+_URL = r'://[^\s"]+'
+"""It ends at a quote, because a service may log JSON."""
 
 
 def collect_files(configuration: Path) -> dict[str, str]:
@@ -80,7 +82,9 @@ def redact_secrets(text: str) -> str:
 def mask_settings(settings: Iterable[Setting]) -> list[Setting]:
     """Mask the secrets in the values, such as a token in the URL of a check."""
     # The query of a DNS check can only be the type of a record.
-    return [one if one["key"] == "dns" else one | {"value": redact_secrets(one["value"])} for one in settings]
+    return [
+        one if one["key"] == "dns" else one | {"value": mask_queries(redact_secrets(one["value"]))} for one in settings
+    ]
 
 
 def redact_findings(text: str, subjects: Iterable[str]) -> str:
@@ -94,6 +98,7 @@ def _redact_line(line: str) -> str:
     if re.search(_SECRET_HINT, line):
         for secret in _SECRETS:
             line = re.sub(secret, _mask_match, line, flags=re.IGNORECASE)
+        line = mask_queries(line, _URL)
     return line
 
 

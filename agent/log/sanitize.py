@@ -39,7 +39,12 @@ def mask_secrets(text: str, *, is_filename: bool = False) -> str:
     """Replace tokens, private keys, passwords and the queries of URLs by `***`. `token=1.iso` is a valid filename."""
     for pattern in _CREDENTIALS if is_filename else _CREDENTIALS + _LABELLED_SECRETS:
         text = re.sub(pattern, r"\1***", text)
-    return re.sub(_URL, _mask_query, text)
+    return mask_queries(text)
+
+
+def mask_queries(text: str, url: str = _URL) -> str:
+    """Mask the query of each URL that the pattern `url` finds, except for the names of its parameters."""
+    return re.sub(url, _mask_query, text)
 
 
 def _mask_query(url: re.Match[str]) -> str:

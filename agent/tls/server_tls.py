@@ -134,7 +134,6 @@ def _reporting_class(on_refused: Callable[[str], None]) -> type[ssl.SSLObject]:
 def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSLContext:
     """Build a context with this head's certificate, or with the site's. Raises Unavailable if it cannot be loaded."""
     context = LimitedContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
     context.options |= ssl.OP_NO_RENEGOTIATION | _NO_CERTIFICATE_COMPRESSION
     # TLS 1.3 then resumes no sessions. A resumed session of TLS 1.2 has the certificate of the first handshake, which

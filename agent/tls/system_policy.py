@@ -33,7 +33,8 @@ class PolicyContext(ssl.SSLContext):
             older = [name for name in policy.ciphers if name not in suites] or [_UNUSABLE_CIPHER]
             self.set_ciphers(":".join([*older, f"@SECLEVEL={policy.security_level}"]))
             self.set_ciphersuites(":".join(suites))
-            self.minimum_version = ssl.TLSVersion(max(policy.oldest_protocol, ssl.TLSVersion.TLSv1_2))
+        oldest = policy.oldest_protocol if policy else self.minimum_version
+        self.minimum_version = ssl.TLSVersion(max(oldest, ssl.TLSVersion.TLSv1_2))
 
 
 def _load_openssl() -> ctypes.CDLL:

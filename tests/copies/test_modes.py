@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.state_file import JsonStateFile
+from agent.copies.background.upload_readers import UploadReaders
 from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.wire import CopyState
 from tests.copies.three_heads import StoreHead, three_heads
@@ -140,6 +142,28 @@ def test_a_user_who_is_admitted_later_reads_only_the_uploads_and_nothing_is_veri
     assert one.run(one.copies.own.inspect())[filename].state is CopyState.INTACT
     assert list_readers(registered) == set()
     assert "system.posix_acl_access" not in os.listxattr(closed_by_site)
+
+
+@pytest.mark.programs("setfacl")
+def test_only_the_changes_of_the_stores_acl_reach_an_upload(heads, tmp_path):
+    one = heads[0]
+    close_store(one, "u:77:x,u:78:x,u:79:x")
+    upload = one.root / add(one, write(tmp_path / "image", 0o600))
+
+    def list_after_start():
+        state = JsonStateFile(DISKS, tmp_path / "readers.json")
+        one.run(UploadReaders(DISKS, one.root, one.copies.readers._checker, state).update())
+        return list_readers(upload)
+
+    setfacl(upload, "-m", "u:80:r")
+    assert list_after_start() == {"user:77", "user:78", "user:79", "user:80"}
+    setfacl(upload, "-x", "u:78")
+    for mode in (0o771, 0o700, 0o770):
+        one.root.chmod(mode)
+        assert list_after_start() == {"user:77", "user:79", "user:80"}
+    setfacl(one.root, "-x", "u:77", "-m", "u:81:x")
+    assert list_after_start() == {"user:79", "user:80", "user:81"}
+    assert mode_of(upload) == 0o640
 
 
 @pytest.mark.programs("setfacl")

@@ -10,10 +10,13 @@ from agent.base.errors import Conflict, InvalidValue
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.record_transfer import RecordTransfer
+from agent.database.sent_records import decode_load
 from agent.database.wire import FORMAT, SavedRecord, SavedRecords
 from agent.files.references.roots.released_names import list_releases
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
+from agent.records.record_collection import build_put
+from agent.records.record_store import ABSENT
 from agent.records.sqlite.store import SqliteStore
 from tests.database.database_services import DatabaseServices, as_sent, uid
 from tests.support.examples import scale_examples
@@ -130,3 +133,47 @@ async def test_objects_can_take_each_others_names(tmp_path_factory, names):
 async def test_a_document_of_another_version_is_not_loaded(transfer):
     with pytest.raises(InvalidValue, match="version 2"):
         await transfer.load(as_sent(SavedRecords(format=FORMAT, version=2, records=[image(1, "a")])))
+
+
+def content(filename, day):
+    return {"content": {"filename": filename, "mtime": f"2026-11-{day}T00:00:00Z"}}
+
+
+@pytest.mark.parametrize("fields", [content("old.img", 23), {}], ids=["older file", "no file"])
+async def test_only_a_forced_load_undoes_an_upload(transfer, store, fields):
+    await transfer.load(document(image(1, "gpu", **content("upload.img", 24))))
+    revision = (await store.get(Kind.IMAGE, uid(1))).revision
+    for step in (transfer.plan, transfer.load):
+        with pytest.raises(Conflict, match=r"the content of image gpu\b.*--force"):
+            await step(document(image(2, "other"), image(1, "gpu", **fields)))
+    assert [one.revision for one in await store.list_records(Kind.IMAGE)] == [revision]
+    assert (await transfer.load(document(image(1, "gpu", **fields)), force=True)).written == 1
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [content("new.img", 25), content("upload.img", 23), {"content": {"filename": "old.img"}}],
+    ids=["newer", "same name", "no time"],
+)
+async def test_a_load_that_is_not_known_to_go_back_needs_no_force(transfer, fields):
+    await transfer.load(document(image(1, "gpu", **content("upload.img", 24))))
+    assert (await transfer.load(document(image(1, "gpu", **fields)))).written == 1
+
+
+def nested(depth):
+    """A load with a record of so many levels."""
+    text = msgspec.json.encode({"saved": SavedRecords(format=FORMAT, version=1, records=[image(1, "a", extra="@")])})
+    return text.replace(b'"@"', b"[" * (depth - 1) + b"]" * (depth - 1))
+
+
+@pytest.mark.parametrize("depth", [65, 1500, 20_000, 30_000, 400_000])
+async def test_a_record_that_is_nested_too_deeply_is_refused(transfer, depth):
+    assert (await transfer.load(decode_load(nested(64)).saved)).written == 1
+    with pytest.raises(InvalidValue, match="nested more than 64"):
+        await transfer.load((await transfer.decode(nested(depth))).saved)
+
+
+async def test_a_deep_record_that_is_stored_can_be_saved_and_loaded(transfer, store):
+    (deep,) = decode_load(nested(200)).saved.records
+    await store.commit(build_put(IMAGES, uid(1), deep.parse().body, ABSENT))
+    assert (await transfer.plan(as_sent(await transfer.save()))).same == 1

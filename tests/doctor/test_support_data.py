@@ -33,6 +33,8 @@ JWT = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJIdW50ZXIyIn0.Hunter2-Hunter2_Hunter2"
         "curl --password Hunter2 --retry 3",
         "client_secret=Hunter2",
         "http = http://localhost:8086/query?u=admin&p=Hunter2&token=/Hunter2",
+        "http = http://localhost/health?Hunter2",
+        "http = http://localhost/health?auth[id]=Hunter2&Hunter2==",
         "# password = two Hunter2",
         "pwd=Hunter2",
         "key = Hunter2",

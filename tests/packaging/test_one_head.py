@@ -99,7 +99,7 @@ def _first_configuration(head: Head, output: str) -> None:
     assert "Wrote /etc/polkit-1/rules.d" in types(head, "cw-headctl setup", more=f" --uid {head.uid}")
     assert head.uid in types(head, "cw-headctl config check")
     said(head, "useradd --create-home alice")
-    types(head, "usermod --append --groups clusterware-admin,systemd-journal alice")
+    types(head, "usermod --append --groups clusterware-admin alice")
     assert NAME in said(head, "runuser -u alice -- cw-headctl services")
     assert "it is for root: use sudo" in said(head, "runuser -u alice -- cw-headctl token --join", status=DENIED)
     assert "become root, or a member" in said(head, "runuser -u nobody -- cw-headctl services", status=DENIED)

@@ -62,3 +62,9 @@ def test_the_agent_makes_no_other_context():
     makes_one = re.compile(r"SSLContext\(|\(ssl\.SSLContext\):|create_default_context\(")
     found = [path.name for path in (ROOT / "agent").rglob("*.py") if makes_one.search(path.read_text())]
     assert found == ["system_policy.py"]
+
+
+def test_no_context_lowers_the_oldest_protocol():
+    sets_it = re.compile(r"\.minimum_version = (?!ssl\.TLSVersion\.TLSv1_3)")
+    found = [path.name for path in (ROOT / "agent").rglob("*.py") if sets_it.search(path.read_text())]
+    assert found == ["system_policy.py"]

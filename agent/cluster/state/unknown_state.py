@@ -15,7 +15,7 @@ _WITHOUT_RECORDS = (
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
     *("holders.json", "checksums.json", "replaced-files.json", "file-failures.json", "lost-heads.json"),
     *("unused-images.json", "download-dates.json", "pruned", "head-names.json", "logged-findings.json"),
-    *("downtimes.json", "*.key", "*.pem", "*.crl", "issued"),
+    *("downtimes.json", "upload-readers.json", "unmarked-downloads.json", "*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload", "etcd.log"),
     *("current", "memberships"),
 )

@@ -8,8 +8,8 @@ one that came into an open store, or from which the site has taken its ACL, stay
 import os
 import stat
 from collections.abc import Set
-from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.base.disks.acls import EXECUTE, READ, Subject, Tag, convert_mode, read_acl, write_acl
 from agent.files.disk.store_root import StoreRoot
@@ -19,6 +19,19 @@ PRIVATE_MODE = 0o640
 
 _PATH_FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 """A real open would break the lease of a running cleanup."""
+
+
+class ReaderChanges(NamedTuple):
+    """The result of `change_readers`."""
+
+    files: list[tuple[os.stat_result, os.stat_result]]
+    """The status of each changed file, before and after."""
+    is_complete: bool
+
+
+def is_selective(store: StoreRoot) -> bool:
+    """Return False while the store is open to all, or its mask shuts out all its entries. Raises OSError."""
+    return os.fstat(store.fd).st_mode & (stat.S_IXGRP | stat.S_IXOTH) == stat.S_IXGRP
 
 
 def list_admitted(store: StoreRoot) -> frozenset[Subject]:
@@ -53,19 +66,35 @@ def grant_reading(fd: int, admitted: Set[Subject], *, is_new: bool) -> None:
         write_acl(path, (acl or convert_mode(status.st_mode)) | dict.fromkeys(missing, READ))
 
 
-def grant_all_uploads(store: StoreRoot, admitted: Set[Subject]) -> list[tuple[os.stat_result, os.stat_result]]:
-    """Call `grant_reading` for each upload, and return the changed ones' status before and after. Raises OSError."""
-    changes = []
+def _revoke_reading(fd: int, removed: Set[Subject]) -> None:
+    """Remove the entries that `grant_reading` has made. One with other rights is the site's. Raises OSError."""
+    status = os.fstat(fd)
+    if not stat.S_ISREG(status.st_mode) or status.st_mode & stat.S_IROTH or status.st_uid != os.geteuid():
+        return
+    path = Path(f"/proc/self/fd/{fd}")
+    acl = read_acl(path)
+    kept = {subject: rights for subject, rights in acl.items() if subject not in removed or rights != READ}
+    if kept != acl:
+        write_acl(path, kept)
+
+
+def change_readers(store: StoreRoot, *, added: Set[Subject], removed: Set[Subject]) -> ReaderChanges:
+    """Change the ACL of each private upload that has one. Raises OSError."""
+    changed = []
+    is_complete = True
     with os.scandir(store.path) as entries:
         names = [entry.name for entry in entries if is_upload_name(entry.name)]
     for name in names:
-        with suppress(OSError):  # The file is gone, or cannot have an ACL.
+        try:
             fd = os.open(name, _PATH_FLAGS, dir_fd=store.fd)
             try:
                 before = os.fstat(fd)
-                grant_reading(fd, admitted, is_new=False)
+                _revoke_reading(fd, removed)
+                grant_reading(fd, added, is_new=False)
                 if (after := os.fstat(fd)).st_ctime_ns != before.st_ctime_ns:
-                    changes.append((before, after))
+                    changed.append((before, after))
             finally:
                 os.close(fd)
-    return changes
+        except OSError as err:
+            is_complete &= isinstance(err, FileNotFoundError)
+    return ReaderChanges(changed, is_complete)

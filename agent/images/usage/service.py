@@ -56,10 +56,9 @@ class UsageService:
         self._references = references
         self._clock = clock
 
-    @property
-    def downloaded(self) -> Set[str]:
-        """The uids of the images whose ages do not show their last download yet."""
-        return self._watch.downloaded
+    async def list_downloaded(self) -> Set[str]:
+        """Return the uids of the images whose ages do not show their last download yet."""
+        return await self._watch.downloads.read()
 
     async def list_served_here(self, objects: Sequence[StoredObject]) -> dict[ImageKey, list[ImageUser]]:
         """Return which of the images among these objects this head serves instead of others."""

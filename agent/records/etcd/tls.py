@@ -88,7 +88,6 @@ class SiteTlsProvider:
 
     def _load_context(self) -> ssl.SSLContext:
         context = PolicyContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.load_verify_locations(self._ca_file)
         if self._certificate_file is not None:
             context.load_cert_chain(self._certificate_file)

@@ -13,6 +13,7 @@ from agent.base.jobs.loops import retry_delay, run_forever
 from agent.base.jobs.monitor import JobMonitor
 from agent.base.text.service_names import full_name, short_name
 from agent.config import CheckConfig, LiveConfig
+from agent.log.sanitize import mask_secrets
 from agent.services.health.check_state import (
     CheckState,
     ProbeResult,
@@ -83,7 +84,7 @@ class HealthChecker:
         is_old = is_outdated(state, now, check)
         return Health(
             name=name,
-            target=check.tcp or check.url,
+            target=check.tcp or check.dns or mask_secrets(check.url),  # Every user of another head may read it.
             has_passed=state.has_answered and not is_old,
             is_outdated=is_old,
             error=failure.error if failure else None,

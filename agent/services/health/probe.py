@@ -18,7 +18,7 @@ from agent.config import CheckConfig
 from agent.services.health.check_state import ProbeResult
 from agent.services.health.udp_probes import probe_udp
 from agent.tls.client_errors import Failure, classify_error, describe_error
-from agent.tls.site_trust import NO_CERTIFICATE, client_context
+from agent.tls.site_trust import NO_CERTIFICATE, TrustedCas
 
 RESOLVE_TIMEOUT = 12.0
 """Seconds. The resolver asks its third server after 10 s (resolv.conf(5))."""
@@ -44,8 +44,9 @@ class HealthProbe:
     def __init__(self, disks: Disks, read_timeout: float = READ_TIMEOUT) -> None:
         self._disks = disks
         self._read_timeout = read_timeout
-        self._tls_contexts: dict[Path | None, asyncio.Task[ssl.SSLContext]] = {}
-        """TLS contexts by the CA's file. To load the system's CAs takes 0.1 s of CPU time."""
+        self._cas: dict[Path | None, TrustedCas] = {}
+        self._readings: dict[Path | None, asyncio.Task[ssl.SSLContext]] = {}
+        """The last reading of each of `_cas`."""
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
         """Connect once. The result has the error of the service, the network or the configuration."""
@@ -82,8 +83,6 @@ class HealthProbe:
             return ProbeResult(f"no answer within {check.timeout:g} s", has_timed_out=True)
         except (aiohttp.ClientError, OSError) as err:
             failure, _ = classify_error(err)
-            if failure is Failure.UNTRUSTED:
-                self._tls_contexts.pop(check.ca, None)  # The CA's file may have changed.
             may_help = failure in (Failure.REFUSED, Failure.INTERRUPTED)
             return ProbeResult(describe_error(err, _WORDING), restart_may_help=may_help)
 
@@ -99,13 +98,10 @@ class HealthProbe:
 
     async def _tls_context(self, ca: Path | None) -> ssl.SSLContext:
         """Return a TLS context that trusts a CA, or the system's CAs. Raises OSError, also as ssl.SSLError."""
-        if ca not in self._tls_contexts:
-            self._tls_contexts[ca] = asyncio.create_task(self._disks.system.run(client_context, ca))
-        try:
-            return await asyncio.shield(self._tls_contexts[ca])  # A disk that hangs then holds only one thread.
-        except OSError:
-            self._tls_contexts.pop(ca, None)
-            raise
+        if ca not in self._readings or self._readings[ca].done():
+            cas = self._cas.setdefault(ca, TrustedCas(ca))
+            self._readings[ca] = asyncio.create_task(self._disks.system.run(cas.read_context))
+        return await asyncio.shield(self._readings[ca])  # A disk that hangs then holds only one thread.
 
 
 class _StaticResolver(AbstractResolver):

@@ -61,6 +61,12 @@ def test_a_missing_check_shows_only_the_keys_that_are_set_and_no_secret(compare)
     assert found == {"check web.http": ["http://localhost/?token=***", None], "check web.restart": ["yes", None]}
 
 
+@pytest.mark.parametrize("query", ["walnut", "auth[id]=walnut", "a=1&walnut", 'a="walnut', "walnut=="])
+def test_no_form_of_a_query_is_shown(compare, query):
+    (url, _) = compare(f"[check web]\nhttp = http://localhost/?{query}", "")["check web.http"]
+    assert "walnut" not in url
+
+
 def test_a_setting_whose_mask_may_hide_a_difference_is_named():
     def make_head(url):
         return HeadSettings(mask_settings([{"section": "check web", "key": "http", "value": url, "origin": "file"}]))

@@ -1,11 +1,17 @@
 """A client's download of an image is a use of it."""
 
+import asyncio
+
 import aiohttp
 import pytest
 
+from agent.base.jobs.loops import Loops
+from agent.images.usage.downloads import STATE_FILE
 from agent.records.record import Kind
 from tests.support.agents.image_site import DAY, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore
+from tests.support.machine.disks import DISKS
+from tests.support.waiting import wait_for
 from tests.support.web.http import client
 
 CONTENT = "/image/gpu/content"
@@ -71,7 +77,7 @@ async def test_the_fetch_of_another_head_is_no_use(site, tmp_path):
         await other.know(site)
         async with session.get(f"{site.url}/head/files/content?filename=gpu.img", ssl=other.client_context()) as answer:
             assert await answer.read() == (site.store / "gpu.img").read_bytes()
-    assert not site.watch.downloaded
+    assert not await site.watch.downloads.read()
 
 
 async def test_a_download_waits_for_no_write_and_counts_when_the_quorum_is_back(site):
@@ -80,6 +86,17 @@ async def test_a_download_waits_for_no_write_and_counts_when_the_quorum_is_back(
     assert await send(site) == 200
     await site.watch.observe()
     assert site.records.revision == revision
+    site.records.staleness = None
+    assert await list_due(site) == []
+
+
+async def test_a_download_without_a_quorum_outlasts_a_restart(site, tmp_path):
+    await site.records.lose_quorum()
+    saving = asyncio.create_task(site.watch.downloads.run(Loops(DISKS)))
+    assert await send(site) == 200
+    await wait_for(lambda: any(tmp_path.rglob(STATE_FILE)))
+    saving.cancel()
+    await site.restart()
     site.records.staleness = None
     assert await list_due(site) == []
 
@@ -102,4 +119,4 @@ async def test_the_download_of_an_image_in_use_writes_nothing(site):
     await send(site)
     await site.watch.observe()
     assert await site.records.list_records(Kind.RELEASE) == before
-    assert not site.watch.downloaded
+    assert not await site.watch.downloads.read()

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig
+from agent.images.usage.downloads import UnmarkedDownloads
 from agent.images.usage.watch import STATE_FILE, ImageWatch
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import members
@@ -27,7 +28,10 @@ async def test_an_observation_waits_for_the_one_before_it(tmp_path: Path) -> Non
 
     references = SimpleNamespace(objects=objects, stat_targets=stat_targets)
     state = JsonStateFile(DISKS, tmp_path / STATE_FILE)
-    watch = ImageWatch(MemoryStore(), references, None, state, lambda: members({}), LiveConfig(Config()), StillClock())
+    downloads = UnmarkedDownloads(JsonStateFile(DISKS, tmp_path / "downloads.json"))
+    watch = ImageWatch(
+        MemoryStore(), references, None, state, downloads, lambda: members({}), LiveConfig(Config()), StillClock()
+    )
     async with asyncio.TaskGroup() as group:
         group.create_task(watch.observe())
         await entered.get()

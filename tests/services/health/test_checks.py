@@ -329,3 +329,8 @@ async def test_the_doctor_learns_whether_a_check_has_timed_out(setting: Setting,
     await setting.failed()
     result = await service_checks(setting.supervisor, setting.checker, setting.live)[-1].run()
     assert [finding in result.timeouts for finding in result.findings] == [has_timed_out]
+
+
+async def test_the_result_of_a_check_has_no_secret_of_its_url(setting):
+    setting.configure(one=replace(CHECK, tcp="", http="http://localhost:9/health?token=walnut"))
+    assert setting.checker.health(setting.supervisor.unit(ONE)).target == "http://localhost:9/health?token=***"

@@ -153,7 +153,7 @@ async def test_a_port_without_tls() -> None:
     assert not attempt.restart_may_help
 
 
-async def test_a_renewed_ca_is_read_after_a_failure(tmp_path: Path) -> None:
+async def test_a_check_follows_the_file_of_its_cas(tmp_path: Path) -> None:
     old, new = authority("old"), authority("new")
     path = tmp_path / "ca.pem"
     path.write_text(old.pem)
@@ -163,6 +163,8 @@ async def test_a_renewed_ca_is_read_after_a_failure(tmp_path: Path) -> None:
         assert (await probe.connect(check)).error is not None
         path.write_text(new.pem)
         assert await probe.connect(check) == ProbeResult()
+        path.write_text(old.pem)
+        assert "certificate is not valid" in (await probe.connect(check)).error
 
 
 @pytest.mark.parametrize(

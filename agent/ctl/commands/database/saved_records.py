@@ -55,7 +55,7 @@ def load_records(arguments: Arguments) -> Result[LoadPlan] | Result[LoadResult]:
     # The document is sent as it is: the agent names its faults.
     document = _read_document(arguments.file)
     body = json.dumps({"saved": document}).encode()
-    planned = request(arguments.agent, PLAN_LOAD, body, doing=doing, timeout=_TIMEOUT)
+    planned = request(arguments.agent, PLAN_LOAD.query(force=arguments.force), body, doing=doing, timeout=_TIMEOUT)
     plan = planned.data
     if not plan.steps:
         as_json = {"plan": planned.raw_data, "written": 0, "backup": None}
@@ -65,7 +65,7 @@ def load_records(arguments: Arguments) -> Result[LoadPlan] | Result[LoadResult]:
         return shown
     arguments.display.confirm(doing, shown, word="load")
     body = json.dumps({"saved": document, "plan": plan.plan}).encode()
-    reply = request(arguments.agent, LOAD_RECORDS, body, doing=doing, timeout=_TIMEOUT)
+    reply = request(arguments.agent, LOAD_RECORDS.query(force=arguments.force), body, doing=doing, timeout=_TIMEOUT)
     done = reply.data
     return Result(done, views.records_loaded, json=reply.raw_data, changed=bool(done.written))
 

@@ -76,7 +76,8 @@ def render_comparison(comparison: Comparison) -> Iterator[Block]:
         narrow = [line for one in comparison.differences for line in _group_by_value(one, names)]
         yield Table(("setting", *map(Verbatim, names.values())), rows, narrow=narrow)
     elif len(names) > 1:
-        yield f"No setting differs between {format_count(len(names), 'head')}."
+        setting = "compared setting" if comparison.masked else "setting"
+        yield f"No {setting} differs between {format_count(len(names), 'head')}."
     elif not comparison.failures:
         yield "There is no other head to compare with."
     for section, key in comparison.masked:
