@@ -43,8 +43,8 @@ _SECRETS = (
     r"()\beyJ[\w.=-]{8,}",
     # The user and the password in a URL. Without them, the second half skips the URL, so that it is read only once.
     r"""(://)[^\s"'<>]*(?=@)|://[^\s"'<>]*""",
-    # Every value in a query, even a flag, and even without the start of its URL.
-    r"""([?&][\w.-]+=)[^\s&"']+""",
+    # Every value in a query, even a flag, and even without the start of its URL. `SECRET==` has no name.
+    r"""([?&][\w.-]+=)(?!=(?![^\s&"']))[^\s&"']+""",
     # A line of a configuration file, to its end. The path of a file is no secret.
     rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}{_SEPARATOR})(?!/)\S.*",
     # Anywhere else: password=..., "api_key": "..." and --token ...

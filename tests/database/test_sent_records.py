@@ -78,7 +78,7 @@ def test_validation_ends_when_the_list_of_errors_is_full():
         (b'{"name":"a","x":{"y":[{"z":1}]},"x":{"y":[{"z":2}]}}', BadRequest, "'x' twice"),
         (b'{"name":"\xfc"}', BadRequest, "must be UTF-8"),
         (b'{"name":"a","x":"\\ud800 and more"}', BadRequest, "not JSON"),
-        (b'{"a":' * 100_000 + b"1" + b"}" * 100_000, BadRequest, "not JSON"),
+        (b'{"a":' * 100_000 + b"1" + b"}" * 100_000, InvalidValue, "nested more than 64"),
     ],
     ids=lambda value: str(value)[:30],
 )

@@ -14,6 +14,7 @@ from agent.copies.holders import inventory
 from agent.ctl.client import cleanup_wait
 from agent.ctl.commands.objects.upload import stream_check, stream_formats
 from agent.database.cleaner import MAX_FINDINGS
+from agent.database.sent_records import MAX_DEPTH
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import budget, links, walk
@@ -126,6 +127,7 @@ LIMITS = {
     "runs of `images prune` on one head that can be undone": MAX_PRUNES,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,
+    "levels of nesting in a record that a load adds or changes": MAX_DEPTH,
     "actions in one request for services": action_request._MAX_ACTIONS,
     "patterns in one request for services": selection._MAX_PATTERNS,
     "readers of the journal through the agent": journal_streams.MAX_READERS,

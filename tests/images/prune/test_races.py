@@ -38,7 +38,7 @@ def make_pruner(
 ) -> Pruner:
     """`needed` is the answer of the other heads. `after_plan` runs while they are asked."""
 
-    async def ask_other_heads() -> dict[str, str]:
+    async def ask_other_heads(_images) -> dict[str, str]:
         if after_plan:
             await after_plan()
         return needed or {}

@@ -64,11 +64,11 @@ async def test_a_request_for_a_missing_file_is_no_use(site):
 async def test_a_download_is_marked_at_once_for_the_other_heads_and_a_later_run(site, tmp_path):
     async with image_site(tmp_path, site.records, 2) as other:
         await other.wait(40 * DAY)
-        assert await list_due(other) == ["gpu"]
+        assert max((await other.watch.observe()).seconds.values()) == 40 * DAY
         await send(site)
         assert site.watch.changed.is_set()
         await site.watch.keep_watching()
-        assert await list_due(other) == []
+        assert max((await other.watch.observe()).seconds.values()) == 0
 
 
 async def test_the_fetch_of_another_head_is_no_use(site, tmp_path):

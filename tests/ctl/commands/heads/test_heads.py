@@ -59,7 +59,7 @@ def test_without_quorum_the_age_of_the_list_is_shown(tmp_path: Path) -> None:
     with scripted(tmp_path, {"GET /heads": ok(THREE_HEADS, stale=7, meta=heads_answer({})[1]["meta"])}) as agent:
         done = ctl(agent.socket, "heads")
     assert done.returncode == ExitStatus.DEGRADED
-    assert "The list is 7 s old" in done.stdout
+    assert "Its records are 7 s old" in done.stderr
 
 
 @pytest.mark.parametrize(
