@@ -1,6 +1,7 @@
 """`checksums.json` is not lost when it cannot be read, and a burst of failures does not write it for each file."""
 
 import errno
+import json
 import os
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -123,10 +124,8 @@ async def test_the_stored_and_the_later_readings_are_merged(tmp_path: Path) -> N
     head.start()
     assert await head.state("only named") is CopyState.INTACT
     for name, reading in (await head.checker.list_readings()).items():
-        assert reading.is_written
-        assert reading.recorded == stored[name].recorded
-        assert reading.named_in == stored[name].named_in
-        assert reading.lost_by == stored[name].lost_by
+        assert reading.ownership.is_written
+        assert reading.ownership == stored[name].ownership
 
 
 @pytest.mark.parametrize("content", [None, "", '{"f": {"sta', '{"f": 1}'])
@@ -170,3 +169,13 @@ async def test_a_burst_of_failures_costs_in_step_with_the_files(tmp_path: Path, 
     clock.move(60)
     await checker.remember_failure(files[0], FileStamp.of(tmp_path.stat()), error)
     assert state.written == 2 * len(files)
+
+
+async def test_the_file_has_the_form_that_the_last_release_reads(tmp_path):
+    head = OneHead(tmp_path)
+    (head.root / "f").write_bytes(b"good")
+    await head.checker.remember(await head.record("f", b"good"), (head.root / "f").stat(), checksum(b"good"))
+    await head.checker.save()
+    stored = json.loads((tmp_path / READINGS_FILE).read_text())["f"]
+    assert {"recorded", "named_in", "lost_by", "is_written", "is_only_in_urls"} < stored.keys()
+    assert (stored["is_written"], "ownership" in stored) == (True, False)

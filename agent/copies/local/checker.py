@@ -1,9 +1,11 @@
-"""Stats and hashes this head's copies. The reading of a file is stored for as long as the file exists."""
+"""Stats and hashes this head's copies. The reading of a file is stored for as long as the file exists.
+
+The checker only reports what happens to a file. `files/ownership_rules.py` decides what that means for a cleanup.
+"""
 
 import asyncio
 import errno
 import os
-import stat
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import aclosing
 from pathlib import Path
@@ -28,17 +30,16 @@ from agent.copies.local.copy_state import (
     ReadFailure,
     judge_copy,
     judge_failure,
-    judge_outside,
     needs_reading,
 )
+from agent.copies.local.inspection import inspect_copy
 from agent.copies.local.named_files import NamedFile
 from agent.copies.local.record_history import RecordHistory
 from agent.copies.local.stored_readings import StoredReadings
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
-from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
+from agent.files.disk.store_root import StoreRoot
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.objects.filename_fields import possible_paths
-from agent.files.references.match.named_path import match_filename
+from agent.files.ownership_rules import Event, Lost, NamedByObject, NamedByUrl, Read, Replaced, StrayUploadRead, Written
 from agent.files.upload_names import is_upload_name
 
 log = structlog.get_logger()
@@ -83,8 +84,8 @@ class CopyChecker:
 
         def inspect_all() -> dict[str, Copy]:
             with StoreRoot(self._root) as store:
-                store_name = self._root.name
-                return {file.filename: _inspect(store, store_name, file, readings.get(file.filename)) for file in files}
+                name = self._root.name
+                return {file.filename: inspect_copy(store, name, file, readings.get(file.filename)) for file in files}
 
         if not files:
             return {}
@@ -101,8 +102,7 @@ class CopyChecker:
         stamp = FileStamp.of(status)
         reading = await self.last_reading(file.filename)
         if checksums:
-            recorded = reading.recorded if reading else frozenset()
-            reading = replace(self._make_reading(stamp, checksums), recorded=recorded)
+            reading = self._make_reading(stamp, checksums).after(Read(reading.recorded if reading else frozenset()))
         return judge_copy(file, FoundFile(file.filename, stamp), reading)
 
     async def check(self, file: NamedFile, mode: ReadMode) -> Copy:
@@ -179,13 +179,13 @@ class CopyChecker:
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
         """Store the checksum that was computed while a file was written, so that it need not be read."""
-        reading = CopyReading(FileStamp.of(status), checksum, at=self._now(), is_written=True)
-        return await self._store_reading(file, reading)
+        reading = CopyReading(FileStamp.of(status), checksum, at=self._now())
+        return await self._store_reading(file, reading, is_written=True)
 
     async def has_written(self, stamp: FileStamp) -> bool:
         """Return whether this head has written the file with this stamp."""
         readings = await self._readings.get()
-        return any(reading.is_written and reading.stamp.has_same_content(stamp) for reading in readings.values())
+        return any(one.ownership.is_written and one.stamp.has_same_content(stamp) for one in readings.values())
 
     async def follow_chmod(self, ctimes: Mapping[FileStamp, int]) -> None:
         """Keep readings valid after the agent has changed permissions. `ctimes` has the new ones, by former stamp."""
@@ -194,8 +194,7 @@ class CopyChecker:
         readings = await self._readings.get()
         for name, reading in readings.items():
             if ctime := ctimes.get(reading.stamp):
-                readings[name] = replace(reading, stamp=reading.stamp._replace(ctime=ctime))
-                self._readings.note_change()
+                self._readings.put(name, replace(reading, stamp=reading.stamp._replace(ctime=ctime)))
 
     async def remember_failure(
         self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
@@ -209,7 +208,7 @@ class CopyChecker:
 
     async def is_current(self, copy: Copy) -> bool:
         """Return whether an object still names the file, and nothing has read it since."""
-        return copy.filename in self._announced and await self.last_reading(copy.filename) is copy.reading
+        return copy.filename in self._announced and await self.last_reading(copy.filename) == copy.reading
 
     async def has_had(self, filename: str) -> bool:
         """Return whether this head has had a needed file. Across a restart, only a reading shows that."""
@@ -237,24 +236,12 @@ class CopyChecker:
         """Note which files the objects have, and how the others have lost theirs. Forget the others that are gone."""
         readings = await self._readings.get()
         for name, copy in named.items():
-            if noted := _note_named(readings.get(name), copy, history.cluster):
-                readings[name] = noted
-                self._readings.note_change()
-        unnamed = {}
-        for name in readings.keys() - named.keys():
-            reading = readings[name]
-            if (loss := history.find_loss(name, reading)) != reading.lost_by:
-                readings[name] = replace(reading, lost_by=loss)
-                self._readings.note_change()
-            may_return = is_upload_name(name) or reading.mismatches(reading.recorded)
-            if not may_return or self._now() - reading.time > _RETENTION:
-                unnamed[name] = readings[name]
-        copies = await self.inspect([NamedFile(filename=name) for name in unnamed])
-        for name, copy in copies.items():
-            # An upload may have stored a new reading during the inspection.
-            if copy.found is None and readings.get(name) is unnamed[name]:
-                del readings[name]
-                self._readings.note_change()
+            if reading := _note_named(readings.get(name), copy, history.cluster):
+                self._readings.put(name, reading)
+        unnamed = readings.keys() - named.keys()
+        for name in unnamed:
+            self._readings.put(name, readings[name].after(Lost(history.find_loss(name, readings[name]))))
+        await self._forget_removed(unnamed)
         self._announced = {name: announced for name, announced in self._announced.items() if name in named}
         self._seen.intersection_update(named)
 
@@ -284,24 +271,30 @@ class CopyChecker:
             return bool(copy.algorithms) or has_failed
         return mode == "all"
 
-    async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
+    async def _forget_removed(self, unnamed: Collection[str]) -> None:
+        """Delete the readings of those files without an object that are gone, and will not return."""
         readings = await self._readings.get()
+        now = self._now()
+        expendable = {name: readings[name] for name in unnamed if not _may_return(name, readings[name], now)}
+        copies = await self.inspect([NamedFile(filename=name) for name in expendable])
+        for name, copy in copies.items():
+            # An upload may have stored a new reading during the inspection.
+            if copy.found is None and readings.get(name) is expendable[name]:
+                self._readings.delete(name)
+
+    async def _store_reading(
+        self, file: NamedFile, new: CopyReading, found: FoundFile | None = None, *, is_written: bool = False
+    ) -> Copy:
         found = found or FoundFile(file.filename, new.stamp)
-        old = readings.get(file.filename)
+        old = await self.last_reading(file.filename)
         before = judge_copy(file, found, old)
-        recorded = file.checksums
-        if not recorded and old:
-            recorded = old.recorded
-        new = replace(new, recorded=recorded)
-        if old:
-            new = replace(new, lost_by=old.lost_by, earlier_mtime=old.intact_mtime)
-            if old.stamp.has_same_content(new.stamp):
-                is_written = new.is_written or old.is_written
-                new = replace(new, named_in=old.named_in, is_only_in_urls=old.is_only_in_urls, is_written=is_written)
-        elif is_upload_name(file.filename) and not file.fields and not new.is_written:
-            new = replace(new, lost_by="records")  # A look at a file must not hand it to the next cleanup.
-        readings[file.filename] = new
-        self._readings.note_change()
+        event: Event = Read(file.checksums)
+        if is_written:
+            event = Written(file.checksums)
+        elif old is None and is_upload_name(file.filename) and not file.fields:
+            event = StrayUploadRead(file.checksums)
+        new = (new.following(old) if old else new).after(event)
+        self._readings.put(file.filename, new)
         copy = judge_copy(file, found, new)
         is_same_content = old is not None and old.checksum == new.checksum
         if new.contradicts(file) and not is_same_content:
@@ -336,55 +329,23 @@ class CopyChecker:
 
 
 def _note_named(last: CopyReading | None, copy: Copy, cluster: str) -> CopyReading | None:
-    """Return the reading of a file that objects name, if it has to change."""
-    checksums = copy.file.checksums
+    """Return the reading of a file that objects name. None if this head has neither the file nor a reading."""
+    recorded = copy.file.checksums
     reading = last
     if copy.stamp and last is None:
         reading = CopyReading(copy.stamp, None)
-    elif copy.stamp and last and not checksums and not last.stamp.has_same_content(copy.stamp):
-        reading = CopyReading(copy.stamp, None, recorded=last.recorded)  # Without a checksum, nothing reads it.
+    elif copy.stamp and last and not recorded and not last.stamp.has_same_content(copy.stamp):
+        # Without a checksum, nothing reads it.
+        reading = CopyReading(copy.stamp, None, ownership=last.ownership).after(Replaced())
     if reading is None:
         return None
-    if checksums and checksums != reading.recorded:
-        reading = replace(reading, recorded=checksums, earlier_mtime=reading.intact_mtime)
-    is_only_in_urls = copy.file.is_only_in_urls and not reading.was_registered
-    reading = replace(reading, named_in=cluster, is_only_in_urls=is_only_in_urls, lost_by=None)
-    return reading if reading != last else None
+    if recorded and recorded != reading.recorded:
+        reading = replace(reading, earlier_mtime=reading.intact_mtime)
+    if copy.file.is_only_in_urls:
+        return reading.after(NamedByUrl(cluster, recorded, reading.checksums.values()))
+    return reading.after(NamedByObject(cluster, recorded))
 
 
-def _inspect(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:
-    """Return the state of one copy. A path inside the store wins. Of one outside, only its existence is used."""
-    paths = possible_paths(file.filename)
-    inside: dict[str, FoundFile] = {}
-    outside = set[str]()
-    for path in paths:
-        if status := store.stat_without_links(path):
-            inside[path] = _describe_found(path, status)
-        elif store.leads_outside(path):
-            outside.add(path)
-        elif found := _stat(store, path):
-            inside[path] = found
-    if match := match_filename(file.filename, inside, store_name):
-        return judge_copy(file, inside[match], last)
-    if outside:
-        existing = {path for path in outside if _stat(store, path)}
-        match = match_filename(file.filename, existing, store_name)
-        return judge_outside(file, FoundFile(match, None) if match else None)
-    return judge_copy(file, None, last)
-
-
-def _stat(store: StoreRoot, path: str) -> FoundFile | None:
-    """Return what is at a path, or None if it does not exist."""
-    try:
-        status = os.stat(check_path(path), dir_fd=store.fd)
-    except OSError as err:
-        if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
-            return None
-        return FoundFile(path, None)  # For example EACCES: the file may well exist.
-    return _describe_found(path, status)
-
-
-def _describe_found(path: str, status: os.stat_result) -> FoundFile:
-    if not stat.S_ISREG(status.st_mode):
-        return FoundFile(path, None)
-    return FoundFile(path, FileStamp.of(status))
+def _may_return(filename: str, reading: CopyReading, now: float) -> bool:
+    is_worth_keeping = is_upload_name(filename) or bool(reading.mismatches(reading.recorded))
+    return is_worth_keeping and now - reading.time <= _RETENTION

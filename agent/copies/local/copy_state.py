@@ -1,7 +1,7 @@
 """Decides the state of one copy from what the records expect, what was last read, and what is on the disk. Pure."""
 
 import os
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -12,14 +12,12 @@ from agent.base.text.advice import AdviceStep, Message, Text, ctl, operands
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.files.file_entries import format_timestamp
+from agent.files.ownership_rules import Event, Ownership, Replaced, advance
 from agent.files.upload_names import contradicts_name, digits_in_name, is_upload_name, is_uploaded
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a failed read is retried, although the file has not changed."""
 OUTSIDE = "is behind a link that leads out of the store"
-
-Loss = Literal["change", "records"]
-"""A file loses its object by a `change` of that object, or with the `records`: by a restore, or by a forced join."""
 
 
 class FileStamp(NamedTuple):
@@ -67,18 +65,24 @@ class CopyReading(Struct, frozen=True):
     at: Timestamp | None = None
     """Seconds since the epoch. A read error that awaits its retry keeps the time of its first occurrence."""
     failure: ReadFailure | None = None
-    recorded: frozenset[Checksum] = frozenset()
-    """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""
     earlier_mtime: int | None = None
-    """`intact_mtime` before this read, or before the objects got these checksums."""
-    named_in: str | None = None
-    """The id of the cluster in whose records this head has last seen the file, with this content."""
-    lost_by: Loss | None = None
-    """How it has lost its last object. An upload that this head has only found counts as lost with the records."""
-    is_written: bool = False
-    """This head has written this content, as an upload or a copy."""
-    is_only_in_urls: bool = False
-    """Objects have named this content only by `file:` URLs."""
+    """`intact_mtime` before this read, or before the objects got their checksums."""
+    ownership: Ownership = Ownership()
+    """Only `after` and `following` change it."""
+
+    def after(self, event: Event) -> CopyReading:
+        """Return this reading, with an event in its ownership."""
+        return replace(self, ownership=advance(self.ownership, event))
+
+    def following(self, earlier: CopyReading) -> CopyReading:
+        """Return this reading, with what outlasts an earlier one of the same name."""
+        reading = replace(self, earlier_mtime=earlier.intact_mtime, ownership=earlier.ownership)
+        return reading if earlier.stamp.has_same_content(self.stamp) else reading.after(Replaced())
+
+    @property
+    def recorded(self) -> frozenset[Checksum]:
+        """The last checksums that objects had for this name."""
+        return self.ownership.recorded
 
     @property
     def is_read(self) -> bool:
@@ -88,14 +92,7 @@ class CopyReading(Struct, frozen=True):
     @property
     def was_named(self) -> bool:
         """Whether an object had the file with this content."""
-        if self.recorded:
-            return not self.recorded.isdisjoint(self.checksums.values())
-        return self.named_in is not None
-
-    @property
-    def was_registered(self) -> bool:
-        """Whether a field `filename` had it. A URL keeps a file of the site, but does not hand it to a cleanup."""
-        return self.was_named and not self.is_only_in_urls
+        return self.ownership.was_named(self.checksums.values())
 
     @property
     def intact_mtime(self) -> int | None:

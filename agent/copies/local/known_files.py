@@ -8,8 +8,8 @@ from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import CopyReading
 from agent.copies.local.readings_findings import find_problem
 from agent.copies.local.record_history import RecordHistory
+from agent.files.ownership_rules import KnownFile, Lost, advance
 from agent.files.references.roots.released_names import list_releases
-from agent.files.unused.ownership import KnownFile
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
@@ -44,7 +44,6 @@ class KnownFiles:
 def _describe(readings: Mapping[str, CopyReading], history: RecordHistory) -> dict[str, KnownFile]:
     known = {}
     for name, reading in readings.items():
-        stamp = reading.stamp
-        version = (stamp.inode, stamp.size, stamp.mtime) if reading.was_registered else None
-        known[name] = KnownFile(version, is_orphan=history.find_loss(name, reading) == "records")
+        note = advance(reading.ownership, Lost(history.find_loss(name, reading)))
+        known[name] = KnownFile(note, reading.stamp[:3], tuple(reading.checksums.values()))
     return known

@@ -2,17 +2,19 @@
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 import msgspec
 import structlog
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from agent.base.clock import Clock
 from agent.base.errors import Unavailable
 from agent.base.state_file import PersistentState
 from agent.base.text.advice import Message, Worded, ctl
 from agent.copies.local.copy_state import CopyReading
+from agent.files.ownership_rules import Merged, Ownership
 
 log = structlog.get_logger()
 
@@ -44,14 +46,21 @@ class StoredReadings:
         self._load_lock = asyncio.Lock()
         self._save_lock = asyncio.Lock()
 
-    async def get(self) -> dict[str, CopyReading]:
-        """Return the readings by filename, always the same object. After a change of it, call `note_change`."""
+    async def get(self) -> Mapping[str, CopyReading]:
+        """Return the readings by filename. The mapping follows later changes."""
         if not self._is_loaded and self._error is None:
             await self.load()
         return self._readings
 
-    def note_change(self) -> None:
-        """Let the next save write the file."""
+    def put(self, filename: str, reading: CopyReading) -> None:
+        """Replace a reading, unless it is equal. The next save writes it."""
+        if reading != self._readings.get(filename):
+            self._readings[filename] = reading
+            self._is_saved = False
+
+    def delete(self, filename: str) -> None:
+        """Forget a reading."""
+        del self._readings[filename]
         self._is_saved = False
 
     async def load(self) -> OSError | None:
@@ -60,14 +69,14 @@ class StoredReadings:
             if self._is_loaded:
                 return None
             try:
-                stored = msgspec.convert(await self._state.read() or {}, dict[str, CopyReading])
+                stored = await asyncio.to_thread(_from_stored, await self._state.read() or {})
             except (Unavailable, msgspec.ValidationError) as err:
                 if isinstance(err.__cause__, OSError):
                     self._error = err.__cause__
                     return self._error
                 _log_damage(str(err.__cause__ or err))
                 stored = {}
-                self.note_change()
+                self._is_saved = False
             for name, old in stored.items():
                 new = self._readings.get(name)
                 self._readings[name] = _merge(old, new) if new else old
@@ -85,7 +94,7 @@ class StoredReadings:
             if not self._is_saved:
                 self._is_saved = True  # Before the write, so that a reading which arrives during it resets the flag.
                 try:
-                    await self._state.write(dict(self._readings))
+                    await self._state.write(await asyncio.to_thread(_to_stored, dict(self._readings)))
                 except Unavailable:
                     self._is_saved = False
 
@@ -97,21 +106,25 @@ class StoredReadings:
             await self.save()
 
 
+def _to_stored(readings: Mapping[str, CopyReading]) -> dict[str, dict[str, Any]]:
+    """In the file, the fields of the ownership stand among those of the reading."""
+    stored = {name: asdict(reading) for name, reading in readings.items()}
+    for fields in stored.values():
+        fields |= asdict(fields.pop("ownership"))
+    return stored
+
+
+def _from_stored(stored: Mapping[str, Any]) -> dict[str, CopyReading]:
+    notes = msgspec.convert(stored, dict[str, Ownership])
+    readings = msgspec.convert(stored, dict[str, CopyReading])
+    return {name: replace(reading, ownership=notes[name]) for name, reading in readings.items()}
+
+
 def _merge(old: CopyReading, new: CopyReading) -> CopyReading:
     """Combine a stored reading with a later one, which was made without knowing it."""
-    is_same_content = old.stamp.has_same_content(new.stamp)
-    merged = old if is_same_content and not new.is_read else new
-    last_named = old if is_same_content and not new.named_in else new
-    return replace(
-        merged,
-        recorded=new.recorded or old.recorded,
-        earlier_mtime=old.intact_mtime if new.earlier_mtime is None else new.earlier_mtime,
-        named_in=last_named.named_in,
-        is_only_in_urls=last_named.is_only_in_urls,
-        # Unless an object has had the file meanwhile, the later loss is a guess.
-        lost_by=new.lost_by if new.named_in else old.lost_by,
-        is_written=new.is_written or (is_same_content and old.is_written),
-    )
+    newest = old if old.stamp.has_same_content(new.stamp) and not new.is_read else new
+    merged = newest.following(old).after(Merged(new.ownership))
+    return merged if new.earlier_mtime is None else replace(merged, earlier_mtime=new.earlier_mtime)
 
 
 def _log_damage(reason: str) -> None:

@@ -1,4 +1,4 @@
-"""Decides whose store it is. `unused/ownership.py` has what follows for each file."""
+"""Decides whose store it is. `ownership_rules.py` has what follows for each file."""
 
 from enum import Enum, auto
 

@@ -1,14 +1,9 @@
-"""Decides whose file it is. A cleanup takes only the agent's files, and the site's go only if a person names them.
-
-No search can prove that a file of the site is unused: DHCP, firmware or any script may name it.
-"""
+"""Applies `ownership_rules.py` to the unreferenced files of a search."""
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
 
 from agent.base.errors import Unavailable
 from agent.base.text.advice import Message
@@ -16,26 +11,12 @@ from agent.files.batches import batches
 from agent.files.file_kinds import OTHER_KIND
 from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import possible_paths
+from agent.files.ownership_rules import UNFINISHED_TRANSFER, KnownFile, Version, may_cleanup_take
 from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.store_owner import StoreOwner
 from agent.files.upload_names import is_upload_name
 from agent.files.wire import KeptFile
-
-_UNFINISHED_TRANSFER = re.compile(r"\.(?:upload|fetch)(?:-[0-9a-f]{16,32})+\.part")
-"""The names of `upload_traces.py` and `partial_files.py`, also those of other heads."""
-
-Version = tuple[int, int, int]
-"""The inode, the size and the mtime of a file."""
-
-
-class KnownFile(NamedTuple):
-    """What this head remembers about a file that it has written, read, or seen in an object."""
-
-    version: Version | None
-    """That which an object had, or None."""
-    is_orphan: bool = False
-    """Its object went with the records, so nobody has let the file go."""
 
 
 class OwnersUnknown(Unavailable):
@@ -59,17 +40,16 @@ async def select_unmanaged(
     known = await list_known()  # Also without files, so that a cleanup is refused whatever the store has.
     if not filenames:
         return set()
-    orphans, versions = await asyncio.to_thread(_locate, known, search.graph.index)
+    by_path = await asyncio.to_thread(_locate, known, search.graph.index)
+    is_agents_store = search.store_owner is StoreOwner.AGENT
 
-    def needs_proof(filename: str) -> bool:
-        if is_upload_name(filename):  # Only an agent makes such a name, so the content may have changed.
-            return filename not in versions
-        return search.store_owner is not StoreOwner.AGENT and not _UNFINISHED_TRANSFER.fullmatch(filename)
+    def is_managed(filename: str, version: Version | None = None) -> bool:
+        return may_cleanup_take(filename, version, by_path.get(filename, ()), is_agents_store=is_agents_store)
 
-    unmanaged = await asyncio.to_thread(set, (name for name in filenames if name in orphans or needs_proof(name)))
-    for batch in batches(sorted((versions.keys() & unmanaged) - orphans)):
+    unmanaged = await asyncio.to_thread(set, (name for name in filenames if not is_managed(name)))
+    for batch in batches(sorted(by_path.keys() & unmanaged)):  # Only for these can the version matter.
         for file in await store.stat_files(batch):
-            if (file.inode, file.size, file.mtime) in versions[file.filename]:
+            if is_managed(file.filename, (file.inode, file.size, file.mtime)):
                 unmanaged.remove(file.filename)
     return unmanaged
 
@@ -80,17 +60,13 @@ def may_be_loader(filename: str, kind: str, search: ReferenceSearch) -> bool:
         return False
     if filename in search.graph.index.links:
         return True
-    return kind == OTHER_KIND and not is_upload_name(filename) and not _UNFINISHED_TRANSFER.fullmatch(filename)
+    return kind == OTHER_KIND and not is_upload_name(filename) and not UNFINISHED_TRANSFER.fullmatch(filename)
 
 
-def _locate(known: Mapping[str, KnownFile], index: StoreIndex) -> tuple[set[str], dict[str, list[Version | None]]]:
-    """Return the paths of the orphans, and the versions of each other path. An object may have named a link."""
-    orphans = set[str]()
-    versions: dict[str, list[Version | None]] = {}
+def _locate(known: Mapping[str, KnownFile], index: StoreIndex) -> dict[str, list[KnownFile]]:
+    """Return the notes by the path in the store. An object may have named a link."""
+    by_path: dict[str, list[KnownFile]] = {}
     for name, file in known.items():
         for path in chain.from_iterable(map(index.follow_links, possible_paths(name))):
-            if file.is_orphan:
-                orphans.add(path)
-            else:
-                versions.setdefault(path, []).append(file.version)
-    return orphans, versions
+            by_path.setdefault(path, []).append(file)
+    return by_path

@@ -9,6 +9,7 @@ from agent.base.jobs.loops import Loops
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.failures import FileFailures
 from agent.files.file_store import FileStore
+from agent.files.ownership_rules import KnownFile
 from agent.files.references.roots.host_files import HostFiles
 from agent.files.references.roots.host_texts import HostTexts
 from agent.files.references.service import References
@@ -17,7 +18,6 @@ from agent.files.trash.downtimes import Downtimes
 from agent.files.trash.removal_times import RemovalTimes
 from agent.files.unused.file_service import FileService
 from agent.files.unused.leftovers import LeftoverCleaner
-from agent.files.unused.ownership import KnownFile
 from agent.records.file_references import find_references
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind, Record
