@@ -122,7 +122,9 @@ def advance(note: Ownership, event: Event) -> Ownership:
         case NamedByObject(cluster, recorded):
             return replace(advance(note, Read(recorded)), named_in=cluster, is_only_in_urls=False, lost_by=None)
         case NamedByUrl(cluster, recorded, checksums):
-            is_registered = advance(note, Read(recorded)).was_registered(checksums)
+            note = advance(note, Read(recorded))
+            # Without a checksum, the note may itself come from a URL: older releases noted that like a registration.
+            is_registered = bool(note.recorded) and note.was_registered(checksums)
             return replace(advance(note, NamedByObject(cluster, recorded)), is_only_in_urls=not is_registered)
         case Lost(by):  # The records forget how it happened, so the first answer stays.
             return replace(note, lost_by=note.lost_by or by)

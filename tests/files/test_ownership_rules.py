@@ -48,7 +48,7 @@ CASES = {
     "in a URL": (ISO, [IN_URL, Read(NONE), DELETED], False, True),
     "in a URL, then registered": (ISO, [IN_URL, WITHOUT_CHECKSUM, DELETED], True, True),
     "registered, then in a URL": (ISO, [REGISTERED, IN_URL, DELETED], True, True),
-    "without a checksum, then in a URL": (ISO, [WITHOUT_CHECKSUM, IN_URL, DELETED], True, True),
+    "without a checksum, then in a URL": (ISO, [WITHOUT_CHECKSUM, IN_URL, DELETED], False, True),
     "lost by a restore": (ISO, [REGISTERED, RESTORED, DELETED], False, False),
     "named again after a restore": (ISO, [REGISTERED, RESTORED, REGISTERED, DELETED], True, True),
     "unknown upload": (UPLOAD, [], False, False),

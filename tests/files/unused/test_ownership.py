@@ -185,12 +185,30 @@ async def test_a_file_url_does_not_change_whose_file_it_is(head, is_registered):
     await head.data("POST", "/repos", {"name": "local", "urls": [f"file://{head.store}/dvd.iso"]})
     await scrub(head)
     if is_registered:
-        await register(head, "dvd", "dvd.iso", with_checksum=False)
+        await register(head, "dvd", "dvd.iso", with_checksum=True)
         await delete(head, "dvd")
     await head.agent.copies.own.read("dvd.iso")
     await head.data("DELETE", "/repo/local")
     await scrub(head)
     assert await clean_up(head) == ({"dvd.iso"} if is_registered else set())
+
+
+@pytest.mark.parametrize("fields", [{}, {"is_only_in_urls": False}], ids=["0.17.0", "0.17.0 and 0.18.0"])
+async def test_an_older_note_of_a_file_url_is_no_registration(head, fields):
+    head.write("dvd.iso")
+    await head.data("POST", "/repos", {"name": "local", "urls": [f"file://{head.store}/dvd.iso"]})
+    await scrub(head)
+    await head.stop()
+    notes = json.loads((head.state / READINGS_FILE).read_text())
+    del notes["dvd.iso"]["is_only_in_urls"]
+    notes["dvd.iso"] |= fields
+    (head.state / READINGS_FILE).write_text(json.dumps(notes))
+    await head.restart()
+    await scrub(head)
+    await head.data("DELETE", "/repo/local")
+    await scrub(head)
+    assert await clean_up(head) == set()
+    assert await list_unmanaged(head) == {"dvd.iso"}
 
 
 async def test_an_upload_goes_although_it_has_changed_or_was_in_the_trash(head):
