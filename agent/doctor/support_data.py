@@ -83,7 +83,7 @@ def mask_settings(settings: Iterable[Setting]) -> list[Setting]:
     """Mask the secrets in the values, such as a token in the URL of a check."""
     # The query of a DNS check can only be the type of a record.
     return [
-        one if one["key"] == "dns" else one | {"value": mask_queries(redact_secrets(one["value"]))} for one in settings
+        one if one["key"] == "dns" else one | {"value": redact_secrets(mask_queries(one["value"]))} for one in settings
     ]
 
 

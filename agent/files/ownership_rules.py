@@ -111,30 +111,38 @@ Event = Written | Read | StrayUploadRead | Replaced | NamedByObject | NamedByUrl
 def advance(note: Ownership, event: Event) -> Ownership:
     """Return the note after an event. A field that a case does not mention stays as it is."""
     match event:
-        case Read(recorded):
-            return replace(note, recorded=recorded or note.recorded)
-        case Written(recorded):
-            return replace(advance(note, Read(recorded)), is_written=True)
-        case StrayUploadRead(recorded):  # A look at a file must not hand it to the next cleanup.
-            return replace(advance(note, Read(recorded)), lost_by="records")
+        case NamedByObject():
+            return _name(note, event, is_only_in_urls=False)
+        case NamedByUrl():
+            note = _record(note, event.recorded)
+            # Without a checksum, the note may itself come from a URL: older releases noted that like a registration.
+            is_registered = bool(note.recorded) and note.was_registered(event.checksums)
+            return _name(note, event, is_only_in_urls=not is_registered)
+        case Lost():  # The records forget how it happened, so the first answer stays.
+            return replace(note, lost_by=note.lost_by or event.by)
+        case Read():
+            return _record(note, event.recorded)
+        case Written():
+            return replace(_record(note, event.recorded), is_written=True)
+        case StrayUploadRead():  # A look at a file must not hand it to the next cleanup.
+            return replace(_record(note, event.recorded), lost_by="records")
         case Replaced():
             return replace(note, named_in=None, is_only_in_urls=False, is_written=False)
-        case NamedByObject(cluster, recorded):
-            return replace(advance(note, Read(recorded)), named_in=cluster, is_only_in_urls=False, lost_by=None)
-        case NamedByUrl(cluster, recorded, checksums):
-            note = advance(note, Read(recorded))
-            # Without a checksum, the note may itself come from a URL: older releases noted that like a registration.
-            is_registered = bool(note.recorded) and note.was_registered(checksums)
-            return replace(advance(note, NamedByObject(cluster, recorded)), is_only_in_urls=not is_registered)
-        case Lost(by):  # The records forget how it happened, so the first answer stays.
-            return replace(note, lost_by=note.lost_by or by)
         case Merged(later):
-            note = advance(note, Written(later.recorded) if later.is_written else Read(later.recorded))
+            note = replace(_record(note, later.recorded), is_written=note.is_written or later.is_written)
             if not later.named_in:  # Unless an object has had the file meanwhile, the later loss is a guess.
                 return note
             return replace(note, named_in=later.named_in, is_only_in_urls=later.is_only_in_urls, lost_by=later.lost_by)
         case _:
             assert_never(event)
+
+
+def _record(note: Ownership, recorded: frozenset[Checksum]) -> Ownership:
+    return replace(note, recorded=recorded) if recorded and recorded != note.recorded else note
+
+
+def _name(note: Ownership, event: NamedByObject | NamedByUrl, *, is_only_in_urls: bool) -> Ownership:
+    return replace(_record(note, event.recorded), named_in=event.cluster, is_only_in_urls=is_only_in_urls, lost_by=None)
 
 
 class KnownFile(NamedTuple):

@@ -161,6 +161,8 @@ def test_only_the_changes_of_the_stores_acl_reach_an_upload(heads, tmp_path):
     for mode in (0o771, 0o700, 0o770):
         one.root.chmod(mode)
         assert list_after_start() == {"user:77", "user:79", "user:80"}
+    (slot := one.root / ".trash/0001").mkdir(parents=True)
+    upload = upload.rename(slot / upload.name)
     setfacl(one.root, "-x", "u:77", "-m", "u:81:x")
     assert list_after_start() == {"user:79", "user:80", "user:81"}
     assert mode_of(upload) == 0o640

@@ -98,7 +98,7 @@ def test_a_cursor_whose_line_is_gone_loses_no_other_line(site):
     gone = re.sub(r";([mt])=(\w+)", lambda time: f";{time[1]}={int(time[2], 16) + 1:x}", first[first.index(";b=") :])
 
     for cursor in (first, gone.lstrip(";")):
-        url = f"http://head/head/services/journal?agent=1&audit=1&lines=all&cursor={quote(cursor)}"
+        url = f"http://head/head/services/journal?agent=1&audit=1&lines=1&cursor={quote(cursor)}"
         events = one.run("curl", "-sS", "--unix-socket", "/run/clusterware-head-agent.sock", url).stdout
         assert re.findall(r'"__CURSOR": ?"([^"]+)"', events) == [second]
 
@@ -144,7 +144,7 @@ def test_the_join_and_the_command_show_the_setting_that_differs(site):
     rows = [re.split(r"\s{2,}", line) for line in done.stdout.splitlines()]
     assert rows == [
         ["SETTING", "head1", "head2", "head3"],
-        ["[check clusterware-dns] http", "(missing)", "(missing)", "http://localhost/?key=***"],
+        ["[check clusterware-dns] http", "(missing)", "(missing)", "http://localhost/?***"],
     ]
     assert three.path("/root/joined").read_text().endswith(done.stdout)
 

@@ -80,8 +80,9 @@ def test_a_registration_is_of_one_version(version):
     assert not may_cleanup_take(ISO, version, [KnownFile(note_of(REGISTERED), VERSION, CONTENT)], is_agents_store=False)
 
 
-def test_a_merge_carries_every_field():
+def test_a_merge_and_new_content_decide_every_field():
     """A new field needs a value here, and so a rule."""
     full = Ownership(CONTENT, "change", "cluster", is_only_in_urls=True, is_written=True)
     assert all(msgspec.structs.astuple(full))
     assert advance(Ownership(), Merged(full)) == advance(full, Merged(Ownership())) == full
+    assert advance(full, Replaced()) == Ownership(CONTENT, "change")

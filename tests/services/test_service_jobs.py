@@ -509,7 +509,7 @@ async def test_jobs_are_queued_in_the_order_of_the_units(machine, action, first)
         async def run_job(self, verb, unit, timeout, **options):
             for _ in range(30 if unit == first else 0):
                 await self.system_state()
-            queued.append(unit)
+            queued.append((unit, timeout))
             return await super().run_job(verb, unit, timeout, **options)
 
     machine.systemd.install(TWO, Spec(after=ONE), "enabled")
@@ -519,7 +519,9 @@ async def test_jobs_are_queued_in_the_order_of_the_units(machine, action, first)
     machine.manager = LateManager(DISKS, machine.bus.address)
     async with machine.agent():
         await (await machine.ask(action, ONE, TWO))
-    assert (queued[0], len(queued)) == (first, 2)
+    (unit, timeout), (_, later_timeout) = queued
+    assert unit == first
+    assert later_timeout > 1.5 * timeout
 
 
 async def test_a_stop_by_pattern_says_how_to_start_what_a_pattern_would_not(machine):

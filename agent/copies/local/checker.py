@@ -39,7 +39,17 @@ from agent.copies.local.stored_readings import StoredReadings
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import StoreRoot
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.ownership_rules import Event, Lost, NamedByObject, NamedByUrl, Read, Replaced, StrayUploadRead, Written
+from agent.files.ownership_rules import (
+    Event,
+    Lost,
+    NamedByObject,
+    NamedByUrl,
+    Ownership,
+    Read,
+    Replaced,
+    StrayUploadRead,
+    Written,
+)
 from agent.files.upload_names import is_upload_name
 
 log = structlog.get_logger()
@@ -102,7 +112,8 @@ class CopyChecker:
         stamp = FileStamp.of(status)
         reading = await self.last_reading(file.filename)
         if checksums:
-            reading = self._make_reading(stamp, checksums).after(Read(reading.recorded if reading else frozenset()))
+            recorded = reading.recorded if reading else frozenset()
+            reading = replace(self._make_reading(stamp, checksums), ownership=Ownership(recorded))
         return judge_copy(file, FoundFile(file.filename, stamp), reading)
 
     async def check(self, file: NamedFile, mode: ReadMode) -> Copy:
@@ -240,7 +251,8 @@ class CopyChecker:
                 self._readings.put(name, reading)
         unnamed = readings.keys() - named.keys()
         for name in unnamed:
-            self._readings.put(name, readings[name].after(Lost(history.find_loss(name, readings[name]))))
+            if not (reading := readings[name]).ownership.lost_by:  # The search is slow, and only the first counts.
+                self._readings.put(name, reading.after(Lost(history.find_loss(name, reading))))
         await self._forget_removed(unnamed)
         self._announced = {name: announced for name, announced in self._announced.items() if name in named}
         self._seen.intersection_update(named)

@@ -68,11 +68,12 @@ class CopyReading(Struct, frozen=True):
     earlier_mtime: int | None = None
     """`intact_mtime` before this read, or before the objects got their checksums."""
     ownership: Ownership = Ownership()
-    """Only `after` and `following` change it."""
+    """It goes from one reading of a name to the next. Only an event changes it: see `after`."""
 
     def after(self, event: Event) -> CopyReading:
         """Return this reading, with an event in its ownership."""
-        return replace(self, ownership=advance(self.ownership, event))
+        ownership = advance(self.ownership, event)
+        return self if ownership == self.ownership else replace(self, ownership=ownership)
 
     def following(self, earlier: CopyReading) -> CopyReading:
         """Return this reading, with what outlasts an earlier one of the same name."""

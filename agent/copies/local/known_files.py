@@ -44,6 +44,7 @@ class KnownFiles:
 def _describe(readings: Mapping[str, CopyReading], history: RecordHistory) -> dict[str, KnownFile]:
     known = {}
     for name, reading in readings.items():
+        # The checker stores this event only when the scrubber has seen the loss.
         note = advance(reading.ownership, Lost(history.find_loss(name, reading)))
         known[name] = KnownFile(note, reading.stamp[:3], tuple(reading.checksums.values()))
     return known

@@ -5,6 +5,7 @@ The copy of a registered file gets none: the site has chosen who may read that f
 one that came into an open store, or from which the site has taken its ACL, stays closed.
 """
 
+import glob
 import os
 import stat
 from collections.abc import Set
@@ -13,6 +14,7 @@ from typing import NamedTuple
 
 from agent.base.disks.acls import EXECUTE, READ, Subject, Tag, convert_mode, read_acl, write_acl
 from agent.files.disk.store_root import StoreRoot
+from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.upload_names import is_upload_name
 
 PRIVATE_MODE = 0o640
@@ -82,11 +84,10 @@ def change_readers(store: StoreRoot, *, added: Set[Subject], removed: Set[Subjec
     """Change the ACL of each private upload that has one. Raises OSError."""
     changed = []
     is_complete = True
-    with os.scandir(store.path) as entries:
-        names = [entry.name for entry in entries if is_upload_name(entry.name)]
-    for name in names:
+    for path in _list_uploads(store):
         try:
-            fd = os.open(name, _PATH_FLAGS, dir_fd=store.fd)
+            directory, name = store.open_parent(path)
+            fd = os.open(name, _PATH_FLAGS, dir_fd=directory)
             try:
                 before = os.fstat(fd)
                 _revoke_reading(fd, removed)
@@ -95,6 +96,16 @@ def change_readers(store: StoreRoot, *, added: Set[Subject], removed: Set[Subjec
                     changed.append((before, after))
             finally:
                 os.close(fd)
-        except OSError as err:
-            is_complete &= isinstance(err, FileNotFoundError)
+        except PermissionError:
+            pass  # The site has made the file immutable.
+        except OSError:  # A file that is gone may have moved into the trash, or out of it.
+            is_complete = False
     return ReaderChanges(changed, is_complete)
+
+
+def _list_uploads(store: StoreRoot) -> list[str]:
+    """Return their paths. Those in the trash may return."""
+    with os.scandir(store.path) as entries:
+        paths = [entry.name for entry in entries]
+    paths += glob.iglob(f"{TRASH_NAME}/*/*", root_dir=store.path)
+    return [path for path in paths if is_upload_name(os.path.basename(path))]

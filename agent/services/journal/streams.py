@@ -44,6 +44,7 @@ class JournalStreams:
             raise InvalidValue("priority must be a level such as warning, or a range such as err..warning")
         if cursor:  # If that line is gone, --after-cursor of systemd 252 skips the next one.
             options.append(f"--cursor={cursor}")
+            lines = str(int(lines) + 1) if lines.isdecimal() else lines  # journalctl counts that line too.
         command = agent_journal_command(wanted, [*range_options(lines, since), *options], follow=follow)
         return self._stream(await self._prepare(command, since), None, cursor)
 

@@ -4,8 +4,12 @@ import pytest
 
 from agent.config import load
 from agent.config.description import describe
-from agent.ctl.commands.shared.setting_differences import HeadSettings, find_differences, find_masked
-from agent.doctor.support_data import mask_settings
+from agent.ctl.commands.shared.setting_differences import (
+    HeadSettings,
+    find_differences,
+    find_masked,
+    mask_for_comparison,
+)
 
 
 @pytest.fixture
@@ -17,7 +21,7 @@ def compare(tmp_path):
         for number, text in enumerate(texts, 1):
             path = tmp_path / f"{number}.ini"
             path.write_text(f"[head]\nuid = {number:032}\n{text}\n")
-            settings = mask_settings(describe(load(path, {})))
+            settings = mask_for_comparison(describe(load(path, {})))
             heads[number] = HeadSettings(settings, [f"head{number}", f"10.0.0.{number}"], number in witnesses)
         return {f"{one.section}.{one.key}": list(one.values.values()) for one in find_differences(heads)}
 
@@ -58,10 +62,12 @@ def test_any_other_difference_is_shown(compare, one, two, name):
 
 def test_a_missing_check_shows_only_the_keys_that_are_set_and_no_secret(compare):
     found = compare("[check web]\nhttp = http://localhost/?token=walnut\nrestart = yes", "")
-    assert found == {"check web.http": ["http://localhost/?token=***", None], "check web.restart": ["yes", None]}
+    assert found == {"check web.http": ["http://localhost/?***", None], "check web.restart": ["yes", None]}
 
 
-@pytest.mark.parametrize("query", ["walnut", "auth[id]=walnut", "a=1&walnut", 'a="walnut', "walnut=="])
+@pytest.mark.parametrize(
+    "query", ["walnut", "auth[id]=walnut", "a=1&walnut", 'a="walnut', "walnut==", "walnut=1", "a=b@walnut"]
+)
 def test_no_form_of_a_query_is_shown(compare, query):
     (url, _) = compare(f"[check web]\nhttp = http://localhost/?{query}", "")["check web.http"]
     assert "walnut" not in url
@@ -69,7 +75,9 @@ def test_no_form_of_a_query_is_shown(compare, query):
 
 def test_a_setting_whose_mask_may_hide_a_difference_is_named():
     def make_head(url):
-        return HeadSettings(mask_settings([{"section": "check web", "key": "http", "value": url, "origin": "file"}]))
+        return HeadSettings(
+            mask_for_comparison([{"section": "check web", "key": "http", "value": url, "origin": "file"}])
+        )
 
     heads = {"1": make_head("http://localhost/?service=web"), "2": make_head("http://localhost/?service=db")}
 

@@ -53,8 +53,11 @@ def load_records(arguments: Arguments) -> Result[LoadPlan] | Result[LoadResult]:
     """Add and change objects as a file has them."""
     doing = f"load {arguments.file}"
     # The document is sent as it is: the agent names its faults.
-    document = _read_document(arguments.file)
-    body = json.dumps({"saved": document}).encode()
+    try:
+        document = _read_document(arguments.file)
+        body = json.dumps({"saved": document}).encode()
+    except RecursionError:
+        raise CliError(f"cannot {doing}: it is nested too deeply", ExitStatus.USAGE) from None
     planned = request(arguments.agent, PLAN_LOAD.query(force=arguments.force), body, doing=doing, timeout=_TIMEOUT)
     plan = planned.data
     if not plan.steps:
@@ -84,7 +87,7 @@ def _read_document(path: str) -> dict[str, Any]:
         saved = json.loads(content.decode("utf-8-sig"))
     except OSError as err:
         raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None
-    except (ValueError, RecursionError) as err:
+    except ValueError as err:
         if path != "-" and (packed := describe_packed(path, content, "load")):
             raise CliError(Message(t"cannot load {path}: {packed}"), ExitStatus.USAGE) from None
         why = MUST_BE_UTF8 if isinstance(err, UnicodeError) or b"\0" in content else err

@@ -83,7 +83,8 @@ def _is_left_out(service: Service) -> bool:
 def _is_standby(details: ServiceDetails) -> bool:
     """Return whether a service does not run, and neither a boot nor a socket, timer or path is meant to start it."""
     service = details.service
-    is_unwanted = service.enabled == "static" and service.type != "oneshot" and not details.wanted
+    is_daemon = service.type not in ("", "oneshot")  # An agent of 0.18.0 may not know the type.
+    is_unwanted = service.enabled == "static" and is_daemon and not details.wanted
     if not (service.enabled in DISABLED_STATES or (is_unwanted and _is_stopped(service))) or service.unit in OWN_UNITS:
         return False
     has_failed_trigger = service.state == "failed" and service.active_state == "inactive"

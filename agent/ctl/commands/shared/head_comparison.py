@@ -10,11 +10,16 @@ from agent.ctl.client.api import request
 from agent.ctl.client.connection import AgentEndpoint
 from agent.ctl.client.head_lookup import Roster, request_roster
 from agent.ctl.client.parallel import run_in_parallel
-from agent.ctl.commands.shared.setting_differences import Difference, HeadSettings, find_differences, find_masked
+from agent.ctl.commands.shared.setting_differences import (
+    Difference,
+    HeadSettings,
+    find_differences,
+    find_masked,
+    mask_for_comparison,
+)
 from agent.ctl.display.blocks import Block, Diagnostic, Table, Verbatim
 from agent.ctl.display.errors import CliError
 from agent.ctl.display.formats import format_count, natural_key
-from agent.doctor.support_data import mask_settings
 
 _DOING = "read its settings"
 _TIMEOUT = 5.0
@@ -65,7 +70,7 @@ def _request_settings(agent: AgentEndpoint, roster: Roster, uid: str) -> HeadSet
         return err
     # Only the other heads have masked their secrets.
     own_names = reply.raw_meta.get("own_names", ())
-    return HeadSettings(mask_settings(reply.data), own_names, is_witness=uid not in roster.heads)
+    return HeadSettings(mask_for_comparison(reply.data), own_names, is_witness=uid not in roster.heads)
 
 
 def render_comparison(comparison: Comparison) -> Iterator[Block]:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from agent.config.auto_file import AUTO_KEYS
 from agent.config.description import Setting
+from agent.doctor.support_data import mask_settings
 
 _OF_ONE_HEAD = {*AUTO_KEYS, "api.listen", "api.url", "api.names", "api.certificate", "api.key", "etcd.certificate"}
 _UNUSED_BY_WITNESS = ("head", "services", "check", "files", "boot")
@@ -52,6 +53,14 @@ def find_differences(heads: Mapping[str, HeadSettings]) -> list[Difference]:
         if len(as_written) > 1 and len(as_meant) > 1:
             differences.append(Difference(section, key, values))
     return differences
+
+
+def mask_for_comparison(settings: Iterable[Setting]) -> list[Setting]:
+    """Mask the secrets, and each query as a whole: agents of different versions leave different parts of one."""
+    return [
+        one if one["key"] == "dns" else one | {"value": re.sub(r"(://[^\s?]*\?).+", r"\1***", one["value"])}
+        for one in mask_settings(settings)
+    ]
 
 
 def find_masked(heads: Mapping[str, HeadSettings], differences: Iterable[Difference]) -> list[_Name]:

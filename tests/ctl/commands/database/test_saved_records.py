@@ -53,3 +53,10 @@ def test_saved_records_must_be_utf_8(tmp_path, encoding):
     done = ctl(tmp_path / "none", "database", "load", str(file))
     assert done.returncode == 2
     assert f"{file}: it is not JSON (it must be UTF-8" in done.stderr
+
+
+@pytest.mark.parametrize("depth", [40_000, 400_000])
+def test_no_depth_of_a_file_ends_in_a_traceback(tmp_path, depth):
+    file = tmp_path / "deep.json"
+    file.write_text('{"records":' * depth + "1" + "}" * depth)
+    assert ctl(tmp_path / "none", "database", "load", str(file)).stderr.startswith("cw-headctl: cannot load")

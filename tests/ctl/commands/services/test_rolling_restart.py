@@ -547,9 +547,10 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
         (details(**FAILED_UNIT, file_state="disabled") | {"wanted": True}, False),
         (details(file_state="disabled"), False),
         (details(**STOPPED_UNIT), False),
-        (details(**STOPPED_UNIT, file_state="static"), True),
-        (details(**STOPPED_UNIT, file_state="static") | {"wanted": True}, False),
-        (details(**STOPPED_UNIT, file_state="static") | {"triggers": ["dns.timer"]}, False),
+        (details(**STOPPED_UNIT, file_state="static", type="simple"), True),
+        (details(**STOPPED_UNIT, file_state="static", type=""), False),
+        (details(**STOPPED_UNIT, file_state="static", type="simple") | {"wanted": True}, False),
+        (details(**STOPPED_UNIT, file_state="static", type="simple") | {"triggers": ["dns.timer"]}, False),
         (details(**STOPPED_UNIT, file_state="disabled", job_id=1), False),
         (details(**STOPPED_UNIT, file_state="disabled", name=ETCD_UNIT), False),
         (details(**STOPPED_UNIT, file_state="disabled") | {"triggers": ["dns.socket"]}, False),
@@ -557,7 +558,18 @@ def test_a_restart_on_one_head_starts_a_standby(cluster: Cluster, where: list[st
     ],
     ids=[
         *("failed", "linked", "masked", "init script", "stopping", "indirect", "stopped in a target", "crashed"),
-        *("running", "enabled", "static", "wanted", "timer", "starting", "own etcd", "socket", "failed socket"),
+        *(
+            "running",
+            "enabled",
+            "static",
+            "unknown type",
+            "wanted",
+            "timer",
+            "starting",
+            "own etcd",
+            "socket",
+            "failed socket",
+        ),
     ],
 )
 def test_a_standby_is_disabled_and_does_not_run(cluster: Cluster, shown: dict[str, Any], *, is_skipped: bool) -> None:
