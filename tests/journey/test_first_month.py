@@ -477,6 +477,8 @@ class Month:
         one, two, three = self.all
         images = names(one, "images")
         she.expects("^(?!.*exception)", because="Until the cluster is whole again, the journal has many warnings")
+        she.types("journalctl --output=export")
+        assert b"Agent started" in three.path(f"{WORK}/head3.journal").read_bytes()
         self.lose(three)
         she.types("cw-headctl status", status=3)
         assert "head3" in she.types("--down --dry-run")
@@ -491,6 +493,8 @@ class Month:
             assert head.api("POST", "/repos", {"name": "refused"}).status == 503
             self.join(head, she.runs("cw-headctl token --join", one), "--force")
         self.settle(one, two, three)
+        she.types("ca > heads.pem")
+        assert one.path(f"{WORK}/heads.pem").read_text().count("BEGIN CERTIFICATE") >= 3
         assert "No setting differs between 3 heads." in she.types("config diff")
         she.types("heads evict UID", own={"UID": three.uid})
         self.settle(one, two)
