@@ -5,14 +5,15 @@ The copy of a registered file gets none: the site has chosen who may read that f
 one that came into an open store, or from which the site has taken its ACL, stays closed.
 """
 
-import glob
 import os
 import stat
 from collections.abc import Set
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from agent.base.disks.acls import EXECUTE, READ, Subject, Tag, convert_mode, read_acl, write_acl
+from agent.base.disks.listing import list_directories, list_entries
 from agent.files.disk.store_root import StoreRoot
 from agent.files.disk.trash_directory import TRASH_NAME
 from agent.files.upload_names import is_upload_name
@@ -107,5 +108,7 @@ def _list_uploads(store: StoreRoot) -> list[str]:
     """Return their paths. Those in the trash may return."""
     with os.scandir(store.path) as entries:
         paths = [entry.name for entry in entries]
-    paths += glob.iglob(f"{TRASH_NAME}/*/*", root_dir=store.path)
+    with suppress(PermissionError):  # The agent restores nothing from a trash that it may not read.
+        for slot in list_directories(Path(store.path, TRASH_NAME)):
+            paths += (f"{TRASH_NAME}/{slot.name}/{file.name}" for file in list_entries(slot))
     return [path for path in paths if is_upload_name(os.path.basename(path))]

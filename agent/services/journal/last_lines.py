@@ -23,6 +23,8 @@ _MAX_UNITS = 4
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
+_BUSY_WRITE_DELAY = 2.0
+"""Further seconds on a busy head, for a program that always says why it fails."""
 START_SLACK = 1.0
 """Seconds. systemd notes a start after it has made the process, which may have written its lines by then."""
 _DOCTOR_TIMEOUT = 1.0
@@ -107,7 +109,7 @@ class LastLines:
     async def read_last_line(self, name: str, since: float) -> str:
         """Return the last line that a program which has just ended wrote since a time. Empty if none can be read."""
         with suppress(AgentError, TimeoutError):
-            for delay in _WRITE_DELAYS:
+            for delay in (*_WRITE_DELAYS, _BUSY_WRITE_DELAY):
                 await asyncio.sleep(delay)
                 async with asyncio.timeout(_READ_TIMEOUT), self._slots:
                     entries = await read_entries([name], _READ_LINES, user_units=self._user_units)
