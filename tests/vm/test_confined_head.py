@@ -112,7 +112,7 @@ def test_the_agent_controls_a_confined_service(head: Machine) -> None:
 
 def test_the_advice_labels_a_new_store_and_boot_directory(head: Machine) -> None:
     head.run("head -c 64K /dev/urandom > image && cw-headctl images add node ./image")
-    head.run("head -c 64K /boot/vmlinuz-* > kernel")
+    head.run("cp /boot/vmlinuz-* kernel")
     assert "SELinux" in head.run("cw-headctl bootconfigs add node --image node --kernel ./kernel --wait")
     assert download_image(head) == "403"
 
