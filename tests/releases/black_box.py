@@ -115,7 +115,7 @@ def _used_values(function: FunctionType) -> list[object]:
     names = set(_names(function.__code__))
     values = [function.__globals__.get(name) for name in names]
     attributes = [vars(module).get(name) for module in values if isinstance(module, ModuleType) for name in names]
-    defaults = [parameter.default for parameter in inspect.signature(function).parameters.values()]
+    defaults = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
     return [value for value in (*values, *attributes, *defaults) if value is not None]
 
 
