@@ -16,9 +16,12 @@ from agent.base.state_file import JsonStateFile
 from agent.copies.background.upload_readers import UploadReaders
 from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.wire import CopyState
+from agent.files.disk.private_uploads import change_readers, list_admitted
+from agent.files.disk.store_root import StoreRoot
 from tests.copies.three_heads import StoreHead, three_heads
 from tests.support.agents.local_head import LocalHead
 from tests.support.machine.disks import DISKS
+from tests.support.machine.permissions import bound_by_modes
 
 CONTENT = b"hsqs" + bytes(range(256))
 
@@ -166,6 +169,22 @@ def test_only_the_changes_of_the_stores_acl_reach_an_upload(heads, tmp_path):
     setfacl(one.root, "-x", "u:77", "-m", "u:81:x")
     assert list_after_start() == {"user:79", "user:80", "user:81"}
     assert mode_of(upload) == 0o640
+
+
+@pytest.mark.programs("setfacl")
+def test_an_unreadable_slot_of_the_trash_hides_no_later_upload(heads: list[StoreHead], tmp_path: Path) -> None:
+    one = heads[0]
+    close_store(one, "u:77:x")
+    upload = one.root / add(one, write(tmp_path / "image", 0o600))
+    (one.root / ".trash/0001").mkdir(mode=0, parents=True)
+    (slot := one.root / ".trash/0002").mkdir()
+    upload = upload.rename(slot / upload.name)
+    assert list_readers(upload) == {"user:77"}
+
+    with bound_by_modes(), StoreRoot(one.root) as store:
+        change_readers(store, added=set(), removed=list_admitted(store))
+
+    assert list_readers(upload) == set()
 
 
 @pytest.mark.programs("setfacl")

@@ -108,7 +108,8 @@ def _list_uploads(store: StoreRoot) -> list[str]:
     """Return their paths. Those in the trash may return."""
     with os.scandir(store.path) as entries:
         paths = [entry.name for entry in entries]
-    with suppress(PermissionError):  # The agent restores nothing from a trash that it may not read.
+    with suppress(PermissionError):  # The agent restores nothing from a trash or a slot that it may not read.
         for slot in list_directories(Path(store.path, TRASH_NAME)):
-            paths += (f"{TRASH_NAME}/{slot.name}/{file.name}" for file in list_entries(slot))
+            with suppress(PermissionError):
+                paths += (f"{TRASH_NAME}/{slot.name}/{file.name}" for file in list_entries(slot))
     return [path for path in paths if is_upload_name(os.path.basename(path))]
