@@ -10,7 +10,7 @@ import pytest
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.platform.objects import PlatformObjects
 from agent.files.references.roots.record_objects import RecordObjects
-from agent.files.references.roots.released_names import delete_expired, list_releases
+from agent.files.references.roots.released_names import delete_expired, list_release_records, list_releases
 from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from tests.support.fakes.file_service import FilesSetup
@@ -99,7 +99,8 @@ async def test_each_head_keeps_its_own_min_age(other: str) -> None:
         assert await hasty.list_released() == {}
         assert len(await list_releases(patient.records)) == 1
     else:
-        await delete_expired(patient.records, patient.clock.now(), live.config.files)
+        records = await list_release_records(patient.records)
+        await delete_expired(patient.records, records, patient.clock.now(), live.config.files)
     assert await patient.unused() == []
     await patient.wait(2 * DAY)
     assert (await patient.unused(), await list_releases(patient.records)) == (["a.img"], [])

@@ -53,7 +53,8 @@ class RecordObjects:
         """
         now, files = self._clock.now(), self._settings()
         steady_for = self._clock_jumps.steady_for(now.timestamp(), self._clock.monotonic())
-        releases = await released_names.list_releases(self._store)
+        records = await released_names.list_release_records(self._store)
+        releases = released_names.read_releases(records)
         releases += released_names.find_deleted(self._unexpired, releases, now)
         if releases and steady_for >= STEADY_TIME and await self._is_clock_synchronized():
             steady_for = inf
@@ -64,7 +65,8 @@ class RecordObjects:
         if self._store.backend == ETCD:
             longest, self._unexpired = await released_names.agree_on_periods(self._store, now, files), unexpired
         needed = kept.keys() | {one for one in releases if not released_names.is_expired(one, now, longest, steady_for)}
-        await released_names.delete_expired(self._store, now, self._live.config.files, steady_for, held, needed)
+        configured = self._live.config.files
+        await released_names.delete_expired(self._store, records, now, configured, steady_for, held, needed)
         reasons: list[dict[str, Text]] = [dict.fromkeys(self._store.unsettled_references, _UNSETTLED)]
         for release, last_use in kept.items():
             reason = released_names.retention_reason(last_use, now, files, "a boot configuration named its object")

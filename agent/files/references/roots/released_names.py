@@ -98,8 +98,17 @@ def build_restore_releases(before: Set[str] | None, after: Set[str], backup: str
 
 async def list_releases(store: RecordStore, *, with_marks: bool = False) -> list[ReleasedNames]:
     """Return all releases, and `with_marks` also the marks of ended uses of images. Raises Unavailable."""
-    releases = map(_read, await store.list_records(Kind.RELEASE))
-    return [release for release in releases if with_marks or release.why != USE]
+    return read_releases(await (store.list_records(Kind.RELEASE) if with_marks else list_release_records(store)))
+
+
+async def list_release_records(store: RecordStore) -> list[Record]:
+    """Return the records of the releases, without the marks. Raises Unavailable."""
+    return [record for record in await store.list_records(Kind.RELEASE) if record.body.get("why") != USE]
+
+
+def read_releases(records: Iterable[Record]) -> list[ReleasedNames]:
+    """Return the bodies of these records."""
+    return list(map(_read, records))
 
 
 def find_deleted(
@@ -197,25 +206,24 @@ async def agree_on_periods(store: RecordStore, now: datetime, files: FilesConfig
 
 async def delete_expired(
     store: RecordStore,
+    records: Iterable[Record],
     now: datetime,
     files: FilesConfig,
     steady_for: float = inf,
     held: Container[ReleasedNames] = (),
     kept: Container[ReleasedNames] = (),
 ) -> None:
-    """Delete expired releases, except those that are `held` or `kept`. `steady_for` as for `is_expired`.
+    """Delete the expired ones of `list_release_records`, unless `held` or `kept`. `steady_for` as for `is_expired`.
 
     A time after `now` is corrected. Otherwise a clock that was ahead would keep the names for too long. A release that
     is `held` gets a new time halfway to its expiry, so that its age alone never makes it expire.
-    Without a quorum nothing changes. Raises Unavailable if the database cannot be read.
+    Without a quorum nothing changes.
     """
     if not store.has_quorum:
         return
     changes: list[Change] = []
-    for record in await store.list_records(Kind.RELEASE):
+    for record in records:
         release = _read(record)
-        if release.why == USE:
-            continue
         if release in held:
             if abs(now - release.at).total_seconds() > max(_period(release, files) / 2, _MIN_RENEWAL_INTERVAL):
                 changes.append(build_release_put(replace(release, at=now), record.uid, record.revision))

@@ -19,6 +19,7 @@ from agent.files.references.roots.released_names import (
     expiry_time,
     find_formerly_held,
     is_expired,
+    list_release_records,
     list_releases,
 )
 from agent.images.objects.record_collections import object_records
@@ -155,10 +156,10 @@ async def test_expired_releases_are_deleted_and_future_times_corrected() -> None
         for number, hours in enumerate((1, -1000, 0.5))
     )
     await store.commit(old, ahead, fresh)
-    await delete_expired(store, NOW, FILES)
+    await delete_expired(store, await list_release_records(store), NOW, FILES)
     assert sorted(one.names for one in await list_releases(store)) == [("1.img", "1.img/."), ("2.img", "2.img/.")]
     assert sorted(one.at for one in await list_releases(store)) == [NOW - timedelta(minutes=30), NOW]
-    await delete_expired(store, NOW + timedelta(hours=1), FILES)
+    await delete_expired(store, await list_release_records(store), NOW + timedelta(hours=1), FILES)
     assert await list_releases(store) == []
 
 
@@ -167,7 +168,7 @@ async def test_nothing_expires_in_a_database_that_cannot_be_written(trouble: dic
     store = MemoryStore()
     await store.commit(*build_change_releases(image({"filename": "a.img"}), None, NOW))
     vars(store).update(trouble)
-    await delete_expired(store, NOW + timedelta(days=1), FILES)
+    await delete_expired(store, await list_release_records(store), NOW + timedelta(days=1), FILES)
     assert [one.names for one in await list_releases(store)] == [("a.img", "a.img/.")]
 
 
