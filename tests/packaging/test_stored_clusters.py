@@ -185,3 +185,40 @@ def test_a_head_before_the_last_release_joins_in_neither_direction(bare, old_hea
         refusal = failing(joining, "sh", "-c", through.run("cw-headctl", "token", "--join").stdout).stderr
         assert "has version 0.15.0" in " ".join(refusal.split())
     assert [list(head.api("GET", "/heads").data) for head in (old, new)] == [[old.uid], [new.uid]]
+
+
+@pytest.mark.rare
+def test_a_file_that_two_releases_saw_only_in_a_url_stays_the_sites(old_heads, current):
+    """0.17.0 notes such a file as it does a registered one, and 0.18.0 rewrites the note as a registration."""
+    (head,) = old_heads("6285e39c", "head1")
+    head.systemctl("start", SOCKET_UNIT, UNIT)
+    others = [f"base{number}.img" for number in range(4)]
+    for name in ("site.iso", "given.iso", "new.img", *others):
+        head.write(f"/srv/store/{name}", f"\0{name}")
+        store(head, name)
+    for name in others:
+        create(head, "images", {"name": name, "content": {"filename": name}})
+    create(head, "repos", {"name": "by-url", "urls": ["file:///srv/store/site.iso"]})
+    create(head, "repos", {"name": "registered", "iso": {"filename": "given.iso"}})
+    notes = head.path("/var/lib/clusterware-head-agent/checksums.json")
+
+    def note_files(version, mark):
+        assert version in head.run("cw-headctl", "version").stdout
+        head.run("cw-headctl", "files", "verify")
+        wait_for(lambda: notes.exists() and mark in notes.read_text(), f"the notes of {version}", 90)
+
+    note_files("0.17.0", "site.iso")
+    upgrade_while_stopped([head], packages.previous("1e19fc0a"))
+    create(head, "images", {"name": "new", "content": {"filename": "new.img"}})
+    note_files("0.18.0", "new.img")
+    upgrade_while_stopped([head], current)
+    head.run("cw-headctl", "files", "verify")
+    for name in ("by-url", "registered"):
+        head.api("DELETE", f"/repo/{name}")
+
+    def are_both_unused():
+        return len(head.api("GET", "/head/files/unused").data) + len(unused(head)) == 2
+
+    wait_for(are_both_unused, "both files to be unused", 60)
+    assert [file["filename"] for file in head.api("DELETE", "/head/files/unused").data] == ["given.iso"]
+    assert head.path("/srv/store/site.iso").exists()

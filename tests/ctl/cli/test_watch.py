@@ -24,10 +24,10 @@ ANSWERS = {
 
 
 @contextmanager
-def watching(socket, *words, stdout=subprocess.PIPE):
+def watching(socket, *words, stdout=subprocess.PIPE, stderr=subprocess.PIPE):
     argv = [sys.executable, "-m", "agent.ctl", "--socket", str(socket), "--watch", "0.1", *words]
     environment = {**os.environ, "TERM": "xterm"}
-    with subprocess.Popen(argv, cwd=ROOT, env=environment, stdout=stdout, stderr=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(argv, cwd=ROOT, env=environment, stdout=stdout, stderr=stderr, text=True) as process:
         try:
             yield process
         finally:
@@ -53,6 +53,22 @@ def test_json_is_one_line_each_time_and_ctrl_c_ends_with_the_last_status(tmp_pat
 def test_it_continues_while_no_agent_answers(tmp_path):
     with watching(tmp_path / "none", "services") as process:
         assert all("no agent answers" in process.stderr.readline() for _ in range(2))
+
+
+def test_each_frame_of_a_head_without_a_quorum_has_one_warning_below_it(tmp_path):
+    screen, terminal = pty.openpty()
+    with (
+        open(screen, "rb", buffering=0) as output,
+        open(terminal, "wb") as device,
+        scripted(tmp_path, {"GET /database/backups": ok([], stale=7200)}) as agent,
+        watching(agent.socket, "database", "backups", stdout=device, stderr=device),
+    ):
+        shown = b""
+        while shown.count(b"\x1b[H") < 3:
+            shown += output.read(4096)
+    for frame in shown.split(b"\x1b[H")[1:3]:
+        result, below = frame.split(b"\x1b[J")
+        assert (result.count(b"no quorum"), below.count(b"no quorum")) == (0, 1)
 
 
 def test_a_terminal_is_redrawn(tmp_path):

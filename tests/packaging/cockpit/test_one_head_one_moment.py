@@ -1,5 +1,7 @@
 """All that the page shows, and all that its buttons act on, belongs to one head and to this moment."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -197,6 +199,21 @@ def test_the_page_shows_a_maintenance_and_no_control_character(page, head):
     finally:
         head.run("cw-headctl", "heads", "maintenance", "head3", "--end")
         head.api("DELETE", f"/image/{uid}")
+
+
+@pytest.mark.rare
+def test_a_witness_has_a_row_and_counts_among_those_who_hear(page, heads, head):
+    witness = heads.boot("arbiter")
+    witness.start_agent("")
+    witness.run("sh", "-c", head.run("cw-headctl", "token", "--join").stdout.strip() + " --witness")
+    try:
+        expect(row(page, "heads", "arbiter")).to_contain_text(re.compile("witness.*up.*3 of 3"))
+        expect(row(page, "heads", "head2")).to_contain_text(re.compile("3 of 3:.*✓ arbiter"))
+        assert re.search(r"(?m)^ *head2 .* 3 of 3 ", head.run("cw-headctl", "status", check=False).stdout)
+    finally:
+        witness.run("cw-headctl", "leave", "--yes")
+        heads.shut_down(witness)
+    expect(row(page, "heads", "arbiter")).to_have_count(0)
 
 
 @pytest.mark.rare

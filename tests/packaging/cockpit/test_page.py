@@ -101,6 +101,34 @@ def test_the_bar_divides_the_disk(page, head):
     assert page.locator("#disk .bar .booted").bounding_box()["width"] > 0
 
 
+@pytest.mark.rare
+def test_the_bar_counts_a_file_of_the_site_apart_from_the_unused_ones(page, head):
+    put_files(head, "site.img", content=bytes(20 * 2**20))
+    click(page, "Rescan the store")
+
+    expect(page.locator("#disk li", has_text="files of the site")).to_contain_text(re.compile(r" 2\d\.\d MiB$"))
+    expect(page.locator("#disk li", has_text="unused files")).to_contain_text(re.compile(r" [\d.]+ (Ki)?B$"))
+    assert page.locator("#disk .bar .of_site").bounding_box()["width"] > 0
+
+
+@pytest.mark.rare
+def test_among_very_many_images_one_with_a_problem_comes_first(page, cluster):
+    one = cluster.heads[0]
+    for head in cluster.heads:
+        in_store(head, "good.img").write_bytes(bytes(9000))
+    in_store(one, "small.img").write_bytes(b"\0")
+    files = {f"good{number}": "good.img" for number in range(100)} | {"the smallest": "small.img"}
+    uids = [one.api("POST", "/images", {"name": name, "content": {"filename": files[name]}}).data for name in files]
+    try:
+        first = page.locator("#images tr:has(td)").first
+        expect(first).to_contain_text(re.compile("^the smallest.*1 of 3, missing on"))
+        expect(page.locator("#images tr:has(td)")).to_have_count(100)
+        expect(page.locator("#images-size")).to_contain_text("100 are shown")
+    finally:
+        for uid in uids:
+            one.api("DELETE", f"/image/{uid}")
+
+
 def test_an_image_shows_its_use_and_its_heads_and_its_name_stays_text(page, cluster):
     one, _, three = cluster.heads
     expect(row(page, "images", "compute")).to_contain_text("3 of 3")

@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.packaging.cockpit.steps import (
+    button,
     checkbox,
     choose,
     click,
@@ -236,3 +237,26 @@ def test_a_rollback_goes_to_the_version_of_its_dialog(page, head):
     expect(result(page)).to_contain_text("Rolled back to version 1")
     expect(row(page, "sets", "compute")).to_contain_text("compute3 of 3")
     head.api("DELETE", "/image/torn")
+
+
+@pytest.mark.rare
+def test_the_history_offers_no_version_whose_kernel_is_on_no_head(page, cluster):
+    one = cluster.heads[0]
+    for kernel in ("first", "second"):
+        one.write(f"/root/{kernel}", kernel)
+    one.run("cw-headctl", "bootconfigs", "add", "gpu", "--kernel", "/root/first", "--wait")
+    first = read_object(one, "/bootconfig/gpu")["kernel"]["filename"]
+    one.run("cw-headctl", "bootconfigs", "set", "gpu", "--kernel", "/root/second", "--wait")
+    try:
+        click(page, "History gpu")
+        expect(button(page, "Roll back to version 1")).to_be_visible()
+        page.keyboard.press("Escape")
+        for head in cluster.heads:
+            in_store(head, first).unlink()
+
+        click(page, "History gpu")
+
+        expect(dialog(page).locator("tbody tr").last).to_contain_text("One of its files is on no head any more.")
+        expect(button(page, "Roll back to version 1")).to_have_count(0)
+    finally:
+        one.run("cw-headctl", "bootconfigs", "rm", "--yes", "gpu")
