@@ -1,6 +1,7 @@
 """The lines that a finding shows while the journal is slow."""
 
 import asyncio
+import json
 
 import pytest
 
@@ -49,3 +50,19 @@ async def test_a_failed_service_has_the_logged_lines_of_its_last_run_or_none(log
     failed = Unit(NAME, active_state="failed", since=3, restarts=3, invocation_id="last")
     shown = await ask_while_reading(journal, failed)
     assert shown == logged if logged_run == "last" else not shown.is_read
+
+
+@pytest.mark.release
+async def test_the_reason_of_a_failed_program_is_awaited_on_a_busy_head(tmp_path, monkeypatch):
+    """journald has the line only after the reads that suffice for a service."""
+    began = {"__REALTIME_TIMESTAMP": "2000000", "MESSAGE": "Starting", "_PID": "1", "INVOCATION_ID": "a"}
+    reason = {"__REALTIME_TIMESTAMP": "3000000", "MESSAGE": "no such unit", "_PID": "7", "_SYSTEMD_INVOCATION_ID": "a"}
+    (tmp_path / "journalctl").write_text(f"""#!/bin/sh
+        echo >> {tmp_path}/reads
+        echo '{json.dumps(began)}'
+        [ $(wc -l < {tmp_path}/reads) -le 2 ] || echo '{json.dumps(reason)}'
+    """)
+    (tmp_path / "journalctl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    assert await LastLines(None, user_units=False).read_last_line(NAME, since=1) == "no such unit"
