@@ -11,9 +11,11 @@ from agent.base.errors import TimedOut
 from agent.base.jobs.loops import Loops
 from agent.base.jobs.monitor import JobFailed
 from agent.config import Config, LiveConfig, ServicesConfig
+from agent.services.actions.job_order import measure_chains
 from agent.services.restart.restarter import RestartCount
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import JobType
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
@@ -521,7 +523,17 @@ async def test_jobs_are_queued_in_the_order_of_the_units(machine, action, first)
         await (await machine.ask(action, ONE, TWO))
     (unit, timeout), (_, later_timeout) = queued
     assert unit == first
-    assert later_timeout > 1.5 * timeout
+    # The unit that stops first in a restart starts last.
+    assert later_timeout / timeout == pytest.approx(1 if action == "restart" else 2, rel=0.2)
+
+
+@pytest.mark.parametrize(
+    ("job", "lengths"),
+    [(JobType.STOP, [1, 2, 3, 1]), (JobType.RESTART, [3, 3, 3, 1]), (JobType.TRY_RESTART, [3, 3, 3, 1])],
+)
+def test_a_job_has_the_time_of_all_that_it_may_wait_for(job, lengths):
+    predecessors = {"web": [], "app": ["web"], "db": ["app", "web"], "unrelated": []}
+    assert measure_chains(job, predecessors) == dict(zip(predecessors, lengths, strict=True))
 
 
 async def test_a_stop_by_pattern_says_how_to_start_what_a_pattern_would_not(machine):

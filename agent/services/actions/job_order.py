@@ -1,7 +1,7 @@
 """The order in which a request queues its jobs. systemd orders only those that are queued at the same time."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 
 from agent.services.actions.runner import ActionRunner
@@ -20,6 +20,17 @@ async def order_jobs(runner: ActionRunner, job: JobType | None, units: Sequence[
         found = await asyncio.gather(*map(runner.find_upholders, units))
         upheld = {(upholder, name) for name, upholders in zip(units, found, strict=True) for upholder in upholders}
     return _list_predecessors(pairs | upheld, units) or _list_predecessors(upheld, units)
+
+
+def measure_chains(job: JobType | None, predecessors: Mapping[str, Sequence[str]]) -> dict[str, int]:
+    """Return for each unit how many jobs may run in a row until its own has ended."""
+    lengths: dict[str, int] = {}
+    for name in TopologicalSorter(predecessors).static_order():
+        lengths[name] = 1 + max((lengths[other] for other in predecessors[name]), default=0)
+    if job and job.is_restart:  # The unit that stops first starts last.
+        chained = [one for name, others in predecessors.items() if others for one in (name, *others)]
+        lengths |= dict.fromkeys(chained, max(lengths.values(), default=1))
+    return lengths
 
 
 def _list_predecessors(pairs: set[tuple[str, str]], units: Sequence[str]) -> dict[str, list[str]]:
