@@ -233,6 +233,28 @@ def test_streams_that_unpack_to_nothing_are_empty(name):
     assert not any(map(is_empty, (PACK[name](b"\0") + nothing, make_cpio()[0] + nothing, nothing + b"text", b"text")))
 
 
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize("archiver", ["tar", "cpio"])
+def test_an_archive_without_an_entry_is_empty(tmp_path, archiver, pack):
+    def archive(*names):
+        if archiver == "tar":
+            return subprocess.check_output(["tar", "cf", "-", "-T", "-"], input=b"".join(names), cwd=tmp_path)
+        return b"".join(cpio_entry(name, b"") for name in (*names, b"TRAILER!!!")).ljust(512, b"\0")
+
+    def is_empty(*blocks):
+        check = StreamCheck()
+        for block in blocks:
+            check.feed(block)
+        return check.is_empty
+
+    (tmp_path / "file").touch()
+    nothing, something = archive(), archive(b"file")
+    assert is_empty(pack(nothing))
+    assert not is_empty(pack(something))
+    assert not is_empty(pack(nothing), pack(b"more"))
+    assert not is_empty(pack(nothing), pack(bytes(MIB))), "a disk may begin with zeros"
+
+
 @pytest.mark.parametrize(("seconds", "expected"), [(0.01, "bzip2"), (MAX_SECONDS / 3, None)])
 def test_a_slow_check_is_given_up_before_the_agent_ends_the_upload(seconds, expected):
     clock = itertools.count(step=seconds)

@@ -10,6 +10,8 @@ from collections.abc import Callable, Sequence
 from agent.ctl.commands.objects.upload.stream_formats import (
     ARCHIVES,
     COMPRESSIONS,
+    EMPTY_ARCHIVE,
+    MAX_EMPTY_BYTES,
     TAR,
     CannotFollow,
     Format,
@@ -108,7 +110,8 @@ class StreamCheck:
         self._sent = _Follower((*COMPRESSIONS, *ARCHIVES), self._take_output)
         self._unpacked = _Follower(ARCHIVES)
         """A compressor ends its stream properly even if its source has broken off."""
-        self._has_output = False
+        self._sent_start = self._unpacked_start = b""
+        """The first bytes, and more than an empty archive has."""
         self._offset = 0
         self._expansion = 0
         self._seconds = 0.0
@@ -124,12 +127,15 @@ class StreamCheck:
 
     @property
     def is_empty(self) -> bool:
-        """Whether the blocks so far are whole compressed streams that unpack to nothing."""
-        return self._sent.is_at_end and self._sent.has_only_compressed and not self._has_output
+        """Whether the blocks so far are an archive without entries, or streams that unpack to that or to nothing."""
+        if self._sent.is_at_end and self._sent.has_only_compressed:
+            return not self._unpacked_start or bool(EMPTY_ARCHIVE.fullmatch(self._unpacked_start))
+        return bool(EMPTY_ARCHIVE.fullmatch(self._sent_start))
 
     def feed(self, block: bytes) -> None:
         """Take the next bytes of the file."""
         self._measured_at = self._monotonic()
+        self._sent_start += block[: MAX_EMPTY_BYTES + 1 - len(self._sent_start)]
         start = 0
         while self._sent.is_following and start < len(block):
             if self._offset % WINDOW == 0:
@@ -141,7 +147,7 @@ class StreamCheck:
             self._sent.feed(data)
 
     def _take_output(self, output: bytes) -> None:
-        self._has_output |= bool(output)
+        self._unpacked_start += output[: MAX_EMPTY_BYTES + 1 - len(self._unpacked_start)]
         self._unpacked.feed(output)
         now = self._monotonic()
         self._seconds += now - self._measured_at

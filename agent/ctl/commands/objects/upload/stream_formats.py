@@ -14,6 +14,10 @@ from agent.files.file_kinds import declared_size
 MAX_MEMORY = 2**28
 """Bytes that a decompressor may need. `xz -9` needs 65 MiB, and `zstd --long` 128 MiB."""
 
+MAX_EMPTY_BYTES = 10240
+EMPTY_ARCHIVE = re.compile(rb"\0{%d}|07070[0-9A-Fa-f]{71,105}TRAILER!!!\0{1,5120}" % MAX_EMPTY_BYTES)
+"""What tar and cpio write if they find no file: one record of zeros, or only the last entry."""
+
 _OUTPUT_BYTES = 2**18
 _MAX_SKIPPABLE_BYTES = 2**20
 """A larger skippable frame is not judged: nothing else tells it from a file that only begins like one."""
