@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 from contextlib import contextmanager
+from itertools import product
 from urllib.parse import quote
 
 import pytest
@@ -97,10 +98,10 @@ def test_a_cursor_whose_line_is_gone_loses_no_other_line(site):
     first, second = (line["__CURSOR"] for line in read_json(ctl(one, "logs", "--audit", "--json", "-n", "2")))
     gone = re.sub(r";([mt])=(\w+)", lambda time: f";{time[1]}={int(time[2], 16) + 1:x}", first[first.index(";b=") :])
 
-    for cursor in (first, gone.lstrip(";")):
-        url = f"http://head/head/services/journal?agent=1&audit=1&lines=1&cursor={quote(cursor)}"
+    for cursor, lines in product((first, gone.lstrip(";")), (0, 1)):
+        url = f"http://head/head/services/journal?agent=1&audit=1&lines={lines}&cursor={quote(cursor)}"
         events = one.run("curl", "-sS", "--unix-socket", "/run/clusterware-head-agent.sock", url).stdout
-        assert re.findall(r'"__CURSOR": ?"([^"]+)"', events) == [second]
+        assert re.findall(r'"__CURSOR": ?"([^"]+)"', events) == [second][:lines]
 
 
 def test_an_operator_needs_no_access_to_the_journal_and_gets_no_secret(site):

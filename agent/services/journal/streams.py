@@ -42,11 +42,14 @@ class JournalStreams:
         options = [f"--priority={priority}"] if priority else []
         if options and not await JOURNAL_READER.run(accepts_options, options):
             raise InvalidValue("priority must be a level such as warning, or a range such as err..warning")
+        limit = None
         if cursor:  # If that line is gone, --after-cursor of systemd 252 skips the next one.
             options.append(f"--cursor={cursor}")
-            lines = str(int(lines) + 1) if lines.isdecimal() else lines  # journalctl counts that line too.
+            if lines.isdecimal() and not follow:
+                limit = int(lines)
+                lines = str(limit + 1)  # journalctl counts that line too, if it finds it.
         command = agent_journal_command(wanted, [*range_options(lines, since), *options], follow=follow)
-        return self._stream(await self._prepare(command, since), None, cursor)
+        return self._stream(await self._prepare(command, since), None, cursor, limit)
 
     async def _prepare(self, command: Sequence[str], since: str) -> list[str]:
         if self._slots.locked():
@@ -57,10 +60,15 @@ class JournalStreams:
                 raise InvalidValue("since must be a duration or a time, such as 1h, today or 2026-11-24")
             return await JOURNAL_READER.run(select_newest, command)
 
-    async def _stream(self, command: Sequence[str], fields: Sequence[str] | None, sent_cursor: str = "") -> Chunks:
+    async def _stream(
+        self, command: Sequence[str], fields: Sequence[str] | None, sent_cursor: str = "", limit: int | None = None
+    ) -> Chunks:
         async with self._slots, run_journalctl(command, fields) as output:
             while (entries := await _wait_for_entries(output)) != []:
                 unsent = [entry for entry in entries or () if not _is_same_line(entry["__CURSOR"], sent_cursor)]
+                if limit is not None:
+                    unsent = unsent[:limit]
+                    limit -= len(unsent)
                 yield b"".join(encode_event("line", entry) for entry in unsent) or KEEP_ALIVE_COMMENT
         yield encode_event("done", {})
 
